@@ -23,6 +23,7 @@ LAST_OFFSITE_DRILL = Record(
     OffsiteDrill,
     about="The result of the last restore drill from the offsite store. Over hosts etcd has it.",
     deleted=Deleted.WITH_DATA,
+    secret=True,  # its digest would let a reader test guesses of the store's password
 )
 RESTORING_NODE = Record(
     "restoring",

@@ -90,7 +90,7 @@ def test_notifier_without_the_stores_secrets_has_the_result_of_an_offsite_drill(
         project = with_store(shop, store, haop).project
         await_series('haop_offsite_restorable{answer="not yet proved"} == 1')
         passed = OffsiteDrill(id="1", at=1000, store=store_digest(project), is_restored=True)
-        LastDrill.of(project).update(lambda _: passed)
+        LastDrill.of(project).change(lambda _: passed)
         await_series("haop_offsite_proved_timestamp_seconds == 1000")
-        LastDrill.of(project).update(lambda _: replace(passed, problems=("a table is missing",)))
+        LastDrill.of(project).change(lambda _: replace(passed, problems=("a table is missing",)))
         wait_until(lambda: "a table is missing" in str(receiver.messages), deadline=240, waiting_for="the message")

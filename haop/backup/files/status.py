@@ -2,45 +2,24 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Self
 
 from haop.backup.files.records import SELECTION, STATUS, Selection, Status
 from haop.clients.etcd import client
 from haop.core.project import Project
-from haop.model.service import Endpoint
+from haop.core.project.shared_record import SharedRecord
 
 
-@dataclass(frozen=True, slots=True)
-class StatusStore:
-    """The place of the status. Over hosts the notifiers and all operators must see it."""
+class StatusStore(SharedRecord[Status]):
+    """The place of the status. A missing or damaged status counts as empty."""
 
-    folder: str  # of the records; with `members`, of the certificates
-    members: tuple[Endpoint, ...]
-    key: str
-
-    @classmethod
-    def of(cls, project: Project) -> Self:
-        spec = project.spec
-        folder = project.tls if spec.hosts else project.records
-        return cls(str(folder), tuple(client.members(spec)), f"/haop/{spec.name}/file-backup")
+    record, key_name = STATUS, "file-backup"
 
     def read(self) -> Status:
-        """Return the status; an empty one if it is missing or damaged. Raises `ConnectionFailed` without etcd."""
-        if not self.members:
-            return STATUS.read(Path(self.folder)) or Status()
-        (texts,) = client.read_journal(self.members, Path(self.folder), self.key)
-        with suppress(ValueError):
-            return STATUS.decode(b"".join(texts))
-        return Status()
+        return self.load() or Status()
 
     def update(self, change: Callable[[Status], Status]) -> None:
         """Replace the status by `change(status)`."""
-        if not self.members:
-            STATUS.update(Path(self.folder), lambda status: change(status or Status()))
-        elif (after := change(before := self.read())) != before:
-            client.put(self.members, Path(self.folder), self.key, STATUS.encode(after).decode())
+        self.change(lambda status: change(status or Status()))
 
 
 def save_selection(project: Project, selection: Selection) -> None:

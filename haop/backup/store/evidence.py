@@ -36,7 +36,7 @@ def gather(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding],
 
 def _store_and_drill(project: Project, *, has_secrets: bool) -> tuple[str, OffsiteDrill | Gap | None]:
     try:
-        drill = LastDrill.of(project).read()
+        drill = LastDrill.of(project).load()
         if has_secrets:
             return store_digest(project), drill
     except (HaopError, OSError) as error:

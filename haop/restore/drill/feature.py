@@ -32,7 +32,7 @@ class OffsiteDrillFeature(Feature):
 
         with tolerated("the result of the last offsite drill was not examined", HaopError, OSError):
             last = LastDrill.of(project)
-            if (result := last.read()) and result.store != store_digest(project):
+            if (result := last.load()) and result.store != store_digest(project):
                 last.forget()
 
     def verify(self, cluster: Cluster, progress: Progress) -> Iterable[Finding]:
@@ -77,7 +77,7 @@ class OffsiteDrillFeature(Feature):
                 message="no drill restores from the offsite store by itself; each one downloads a backup and any "
                 f"files, which can cost money. To schedule it, {remedy}, and run haop up",
             )
-        if (last := LastDrill.of(cluster.project).read()) and last.problems:
+        if (last := LastDrill.of(cluster.project).load()) and last.problems:
             more = f"; and {len(last.problems) - 1} more" if last.problems[1:] else ""
             at = datetime.fromtimestamp(last.at, UTC).astimezone()
             yield Finding(

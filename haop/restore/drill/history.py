@@ -38,7 +38,7 @@ def save(project: Project, report: OffsiteReport) -> None:
     with tolerated("the drill's report was not stored", OSError):
         _write(project, report)
     if report.verdict != "inconclusive":
-        LastDrill.of(project).update(result)
+        LastDrill.of(project).change(result)
         FRUITLESS_DOWNLOADS.remove(project)
     if project.spec.hosts:
         oldest = f"{SYSTEM_CLOCK.now() - _IN_ETCD:%Y%m%d}"

@@ -102,7 +102,7 @@ def verify(cluster: Cluster, variables: Mapping[str, str], progress: Progress) -
         if report.problems:
             report.verdict = "missed"
             history.save(cluster.project, report)
-        elif (last := last_drill.read()) and last.problems and not last.is_restored:
+        elif (last := last_drill.load()) and last.problems and not last.is_restored:
             last_drill.forget()
     return report
 

@@ -63,7 +63,7 @@ def is_due_for(project: Project) -> bool:
         return False
     fruitless, now = FRUITLESS_DOWNLOADS.read(project) or Downloads(), time.time()
     return may_download(fruitless, every, now) and is_due(
-        LastDrill.of(project).read(), store_digest(project), every, now
+        LastDrill.of(project).load(), store_digest(project), every, now
     )
 
 

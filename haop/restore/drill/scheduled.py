@@ -26,7 +26,7 @@ def run_if_due(cluster: Cluster) -> str | None:
         return None
     if (task := Task.of(cluster)) and awaits_snapshot(task):
         return None
-    last = LastDrill.of(project).read()
+    last = LastDrill.of(project).load()
     is_first = not last or last.store != store_digest(project)
     try:
         occasion = run.Occasion(is_scheduled=True, awaits_upload=is_first)

@@ -91,14 +91,14 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
     sync_offsite(shop)
     passed = drill(shop)
     assert (passed.verdict, passed.problems, passed.lacks, passed.tables) == ("passed", (), (), 1)
-    assert LastDrill.of(shop.project).read().is_restored
+    assert LastDrill.of(shop.project).load().is_restored
     assert "offsite-drill-failed" not in codes(shop)
 
     kept = (file := recovery_file.path_of(shop.project)).rename(file.with_name("moved"))
     for command in (("drill", "restore"), ("backup", "verify")):
         assert haop("-C", str(shop.project.root), *command, "--offsite").code == 2
     kept.rename(file)
-    assert LastDrill.of(shop.project).read().id == passed.id
+    assert LastDrill.of(shop.project).load().id == passed.id
 
     with monkeypatch.context() as patch:  # as if production had a table and a database that the WAL has not
         catalog = Primary.catalog
@@ -138,7 +138,7 @@ def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, 
         assert (report.verdict, report.method, report.tables) == ("passed", "stream", None), report
         assert (reason in report.caveat, "proves less" in report.caveat) == (True, True)
         assert report.read_bytes > 2**20
-    assert not LastDrill.of(shop.project).read().is_restored
+    assert not LastDrill.of(shop.project).load().is_restored
 
     first = (shop, recovery_file.stored(shop.project), run.Occasion(is_scheduled=True, awaits_upload=True), NO_PROGRESS)
     with monkeypatch.context() as patch:
@@ -152,13 +152,13 @@ def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, 
     assert FRUITLESS_DOWNLOADS.read(shop.project).count == 1
 
     shop.runtime.stop("offsite")
-    result = LastDrill.of(shop.project).read()
+    result = LastDrill.of(shop.project).load()
     with support.committed(shop.project.root, partial(in_maintenance, shop)) as process:
         shop.runtime.kill("db1")
         assert "has yielded" in support.report_of(process, 5)["caveat"]
     haop("-C", str(shop.project.root), "failover", "--yes")
     assert clusters.primary_of(shop) == "db2"
-    assert LastDrill.of(shop.project).read() == result
+    assert LastDrill.of(shop.project).load() == result
 
 
 @pytest.mark.runtimes("hosts", "compose")
@@ -170,7 +170,7 @@ def test_schedule_runs_the_first_drill_once_the_store_has_a_backup(runtime, stor
         try:
             (report,) = wait_until(lambda: history.reports(shop.project), deadline=400, pause=3, waiting_for="a drill")
             assert (report.verdict, report.operator, report.tables) == ("passed", "the schedule", 1), report
-            assert LastDrill.of(shop.project).read().id == report.id
+            assert LastDrill.of(shop.project).load().id == report.id
             root, name = str(shop.project.root), shop.project.spec.name
             support.assert_proved(lambda *command: haop("-C", root, *command).out, name, asdict(report))
             assert drill(shop).verdict == "passed"
