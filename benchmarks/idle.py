@@ -26,7 +26,7 @@ from benchmarks.stack import Stack
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.releases import versions
 
 _SETTLE_SECONDS, _IDLE_SECONDS = 150, 300  # a new server writes some WAL by itself, and that has to be uploaded

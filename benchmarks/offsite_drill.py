@@ -24,7 +24,7 @@ from haop.core.project.identity import state_directory_of
 from haop.system.files import shipped
 from haop.system.waiting import NO_LIMIT_SECONDS, running_threads, wait_until
 from tests import support
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.journeys.stores import sftp
 
 _MEGABYTES_OF_A_SCALE, _FILE_BYTES = 15, 2**18  # of pgbench; of an upload

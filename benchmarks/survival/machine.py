@@ -23,7 +23,7 @@ from tests import checkout, support
 from tests.core.hosts import lab
 from tests.core.hosts.support import image
 from tests.journeys.account import BOOT, Account
-from tests.journeys.test_without_haop import IMAGE, images
+from tests.journeys.images import IMAGE, images
 
 BACKUPS = "/srv/backups"
 COMMAND_SECONDS = 600

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from benchmarks.survival.deployments import Plain
 from benchmarks.survival.machine import COMMAND_SECONDS, Machine
-from tests.journeys.test_without_haop import IMAGE
+from tests.journeys.images import IMAGE
 
 _PLAIN = "plain"
 _SERVERS = ("db", _PLAIN)

@@ -12,8 +12,8 @@ from haop.backup.config import Archive
 from haop.backup.feature import assess
 from haop.backup.repository import parse_health
 from haop.model.lsn import Lsn
-from tests.backup.test_periodic import Calendar, days_from
-from tests.backup.test_schedule import DAY, SIZE, Backups
+from tests.backup.dated_backups import Calendar, days_from
+from tests.backup.scheduled_backups import DAY, SIZE, Backups
 
 pytestmark = pytest.mark.quick
 

@@ -15,6 +15,7 @@ from haop.errors import HaopError
 from haop.restore.standby import seed_standby
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.by_readme import rows_by_readme
 from tests.backup.support import (
     await_archived,
     cleaned_up,
@@ -26,7 +27,6 @@ from tests.backup.support import (
     with_repository,
     write,
 )
-from tests.backup.test_targets import rows_by_readme
 from tests.conftest import require_bindir
 from tests.support import Quiet
 from tests.tiers.versions import NEWEST, STALE_MAPS_BINDIR

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.backup.test_schedule import Backups
+from tests.backup.scheduled_backups import Backups
 
 pytestmark = pytest.mark.quick
 

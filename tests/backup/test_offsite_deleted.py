@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from haop.backup.repository import parse_health
+from tests.backup.offsite_shell import FIRST, SECOND, machine, methods, segment, store, wal  # noqa: F401
 from tests.backup.store import BUCKET
-from tests.backup.test_offsite_protocol import FIRST, SECOND, machine, methods, segment, store, wal  # noqa: F401
 from tests.checkout import ROOT
 
 # ruff: noqa: F811 - fixtures

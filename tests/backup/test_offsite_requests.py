@@ -10,9 +10,9 @@ from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.project import load_folder
 from tests import support
+from tests.backup.offsite import start_offsite, store, sync_offsite  # noqa: F401 - a fixture
 from tests.backup.store import BUCKET, KEY, KEY_ID
 from tests.backup.support import archived, take_backup, write
-from tests.backup.test_offsite import start_offsite, store, sync_offsite  # noqa: F401 - a fixture
 
 PERIODS = 144  # of ten minutes in a day
 HOURLY = 24 * 3  # an idle cluster lists its journal, writes an entry, and later deletes that

@@ -7,8 +7,8 @@ import pytest
 
 from haop.core.cluster import Cluster
 from haop.core.project import load_folder
+from tests.backup.offsite import shop, store, store_path, sync_offsite
 from tests.backup.support import repository, rows, switch_wal, take_backup, write
-from tests.backup.test_offsite import shop, store, store_path, sync_offsite
 
 __all__ = ["shop", "store"]
 

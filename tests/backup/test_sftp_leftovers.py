@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.backup.test_offsite_protocol import FIRST, SECOND, SIZE, Machine, segment, wal
-from tests.backup.test_sftp import server  # noqa: F401 - a fixture
+from tests.backup.offsite_shell import FIRST, SECOND, SIZE, Machine, segment, wal
+from tests.backup.sftp import server  # noqa: F401 - a fixture
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
 from tests.releases.versions import CHECKOUT

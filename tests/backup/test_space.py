@@ -14,9 +14,9 @@ from haop.cli.output import backup as output
 from haop.core.operations.init import Protection
 from haop.model.text import size
 from haop.steps.adoption import plan
-from tests.backup.test_schedule import Backups
-from tests.unit.test_adoption import SERVER
-from tests.unit.test_adoption_screens import adoption
+from tests.backup.scheduled_backups import Backups
+from tests.unit.samples.adoption import adoption
+from tests.unit.samples.old_container import SERVER
 
 pytestmark = pytest.mark.quick
 

@@ -14,7 +14,7 @@ from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import KEY
-from tests.backup.test_store_setup import URL, edit_env, init, store  # noqa: F401 - fixtures
+from tests.backup.store_setup import URL, edit_env, init, store  # noqa: F401 - fixtures
 
 pytestmark = pytest.mark.timeout(900)
 UNCHANGED = (0, set(), "")

@@ -1,9 +1,6 @@
 """A restore ends with the last commit before its target, regardless of later WAL and the current `haop.toml`."""
 
-import os
 import re
-import subprocess
-import textwrap
 from datetime import datetime
 
 import pytest
@@ -14,8 +11,8 @@ from haop.core.cluster import Cluster
 from haop.core.operations.up import up
 from haop.core.project import load_folder
 from haop.model.lsn import Lsn
-from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.by_readme import rows_by_readme
 from tests.backup.support import (
     await_archived,
     await_compressed,
@@ -114,30 +111,6 @@ def test_repository_readme_restores_an_incremental_chain(shared, folder):
     await_compressed(shared, compressed_one)
     await_archived(shared)
     assert rows_by_readme(shared, repository(shared), ids, folder) == rows(shared)
-
-
-def rows_by_readme(cluster, place, ids, folder, statement="TABLE public.ledger"):
-    """Restore the repository at `place` into the folder as its README.txt says, and return the rows."""
-    text = (place / "README.txt").read_text()
-    steps = textwrap.dedent(re.search(r"(?ms)^    for id in.*?^    END\n", text)[0])
-    run_as, bindir = support.local(cluster).run_as, support.local(cluster)._bindir
-    os.chown(folder, run_as.uid, run_as.gid)
-    environment = {"PATH": f"{bindir}:/usr/bin:/bin", "R": str(place), "IDS": " ".join(ids)}
-    how = {"cwd": folder, "env": environment, **({"user": run_as.uid, "group": run_as.gid} if run_as.switches else {})}
-    subprocess.run(("sh", "-euc", steps), check=True, **how)
-    with subprocess.Popen(("postgres", "-D", "data", "-k", folder, "-h", ""), **how) as server:
-        try:
-            psql = ("psql", "-XAtq", "-h", folder, "-U", "postgres", "-d", "shop", "-c", statement)
-            environment["PGPASSWORD"] = cluster.secrets.postgres_password
-            found = wait_until(
-                lambda: subprocess.run(psql, capture_output=True, text=True, check=False, **how).stdout,
-                deadline=60,
-                pause=0.2,
-                waiting_for="the restored server",
-            )
-        finally:
-            server.terminate()
-    return {*map(int, found.split())}
 
 
 def test_recovery_ignores_current_settings(shared):

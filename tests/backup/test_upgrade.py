@@ -11,6 +11,7 @@ from haop.core.operations import status
 from haop.core.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.offsite import store, sync_offsite  # noqa: F401 - a fixture
 from tests.backup.store import BUCKET, KEY, KEY_ID
 from tests.backup.support import (
     archived,
@@ -23,7 +24,6 @@ from tests.backup.support import (
     time_between_commits,
     write,
 )
-from tests.backup.test_offsite import store, sync_offsite  # noqa: F401 - a fixture
 from tests.upgrade.support import programs, to
 
 NEW = 17  # the local 18 has no TLS

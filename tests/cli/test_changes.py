@@ -7,14 +7,14 @@ import tracemalloc
 import zlib
 from contextlib import nullcontext, redirect_stdout
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 import typer
 
-from haop.backup.changes.model import Change, Columns, Kind, Listing, Query, Unread
+from haop.backup.changes.model import Columns, Kind, Listing, Query, Unread
 from haop.backup.commit import Commit
 from haop.backup.identifiers import parse_table_name
 from haop.cli import commit_choice
@@ -24,21 +24,11 @@ from haop.cli.output.changes import listed
 from haop.model.lsn import Lsn
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support, terminal
+from tests.cli.sample_changes import DROP, NOW
 
 pytestmark = pytest.mark.quick
 
-NOW = datetime(2026, 1, 31, 15).astimezone()
 DAY = timedelta(days=1)
-DROP = Change(
-    commit=Commit(Lsn(0x7A3F120)),
-    timeline=1,
-    time=NOW.replace(hour=14, minute=2, second=11).astimezone(UTC),
-    kind=Kind.DROPPED,
-    database="shop",
-    database_oid=16384,
-    table=("public", "orders"),
-    oid=16390,
-)
 DELETE = replace(
     DROP,
     commit=Commit(Lsn(0x7B90D48)),

@@ -13,7 +13,7 @@ from haop.core.project import applied, audit, load, project_folder
 from haop.core.state.records import replacement
 from tests import support
 from tests.backup.support import with_repository
-from tests.cli.test_policy import RUNNABLE
+from tests.cli.runnable import RUNNABLE
 from tests.copies import assert_refused, copy_of
 
 pytestmark = pytest.mark.quick

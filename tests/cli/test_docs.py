@@ -23,12 +23,12 @@ from haop.cli.app import app
 from haop.model.catalogue.explanations import explanations
 from haop.model.config.table import Table
 from tests import checkout, shellcheck
+from tests.cli.messages import ROOT, messages
 from tests.manual import documented_findings
 from tests.releases import golden
 
 pytestmark = pytest.mark.quick
 
-ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 # Pages about the source code: each path in them exists in the checkout, except those of a project or of .venv.
 SOURCE_PAGES = [ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md"]
@@ -330,22 +330,6 @@ def defined() -> frozenset[str]:
     files = (path for folder in ("haop", "tests") for path in (ROOT / folder).rglob("*.py"))
     name = re.compile(r"^(?: *(?:class|def) |(?=\w+(?:: .*)? = )|    (?=\w+: ))(\w+)", re.MULTILINE)
     return frozenset(found for path in files for found in name.findall(path.read_text()))
-
-
-def messages(path: Path) -> Iterator[str]:
-    """The strings of a module except docstrings, with NODE for each placeholder; of other files, the whole text."""
-    if path.suffix != ".py":
-        yield path.read_text()
-        return
-    nodes = list(ast.walk(ast.parse(path.read_text())))
-    apart = {id(node.value) for node in nodes if isinstance(node, ast.Expr)}
-    for node in nodes:
-        if isinstance(node, ast.JoinedStr):
-            apart |= {id(part) for part in node.values}
-            yield "".join(str(part.value) if isinstance(part, ast.Constant) else "NODE" for part in node.values)
-    for node in nodes:
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in apart:
-            yield node.value
 
 
 def error_in_hint(words: list[str]) -> str | None:

@@ -23,7 +23,7 @@ from haop.core.operations.status import Assessment
 from haop.model.finding import Finding, Severity
 from haop.system.waiting import wait_until
 from tests import support
-from tests.cli.test_widths import status
+from tests.cli.sample_status import status
 from tests.conftest import Haop
 
 HAOP = (sys.executable, "-m", "haop")

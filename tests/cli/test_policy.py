@@ -3,19 +3,11 @@
 from dataclasses import MISSING, fields
 
 import pytest
-import typer
 
-from haop.cli.app import app
 from haop.cli.policy import Policy, When
-from tests.releases.names import commands
+from tests.cli.runnable import RUNNABLE
 
 pytestmark = pytest.mark.quick
-
-RUNNABLE = {
-    name.removeprefix("haop "): command
-    for name, command in commands(typer.main.get_command(app))
-    if getattr(command, "invoke_without_command", True)
-}
 
 
 def test_every_command_declares_its_policy():

@@ -15,7 +15,7 @@ from haop import __version__
 from haop.clients.postgres.binaries import installation
 from haop.system import package
 from tests import support, terminal
-from tests.cli import test_readme as readme
+from tests.cli import pages as readme
 
 pytestmark = pytest.mark.usefixtures("default_ports")
 

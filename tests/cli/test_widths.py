@@ -3,7 +3,6 @@
 import re
 import sys
 from collections.abc import Iterator
-from datetime import UTC, datetime
 
 import pytest
 import typer
@@ -12,26 +11,19 @@ from rich.console import Console, Group, RenderableType
 from haop.cli.app import app
 from haop.cli.output import check, console, doctor, drill
 from haop.cli.output import status as tables
-from haop.core.operations.status import Assessment
 from haop.diagnostics.check.results import Check, CheckReport, Outcome
 from haop.drills.scenarios import drills
 from haop.drills.series import Series
-from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.model.finding import Finding, Severity
-from haop.model.health import Health
-from haop.model.server import Sender
-from haop.model.service import Endpoint
-from haop.model.status import ClusterStatus
 from haop.model.wrapping import wrap
 from tests import terminal
-from tests.cli.test_docs import ROOT, messages
-from tests.drills.test_history import LOSSY, SEEN, report
-from tests.observed import haop_toml, primary, slot, standby, unreachable
+from tests.cli.messages import ROOT, messages
+from tests.cli.sample_status import NOW, status
+from tests.drills.sample_reports import LOSSY, SEEN, report
 
 pytestmark = pytest.mark.quick
 
 WIDTHS = (160, 80, 60)
-NOW = datetime(2026, 1, 31, 9, 15, tzinfo=UTC)
 
 
 def rendered(width: int, what: RenderableType) -> str:
@@ -42,25 +34,6 @@ def rendered(width: int, what: RenderableType) -> str:
     assert "…" not in text, text
     assert max(map(len, text.splitlines())) <= width, text
     return text
-
-
-def status() -> tuple[ClusterSpec, Assessment]:
-    """Three nodes whose cells are as long as they get."""
-    spec = haop_toml(nodes=tuple(NodeSpec(f"db{n}", 32000 + n) for n in (1, 2, 3)))
-    places = [Endpoint("127.0.0.1", node.port) for node in spec.nodes]
-    senders = (Sender(application_name="db2", state="streaming", sync_state="potential"),)
-    slots = tuple(slot(n, active=n == "db2", status="unreserved", retained=2**34 - 1) for n in ("db2", "db3"))
-    observed = ClusterStatus(
-        (
-            primary(
-                "db1", 0xFFFF_FFFF_FFFF, endpoint=places[0], timeline=12, lag_seconds=None, senders=senders, slots=slots
-            ),
-            standby("db2", 1, endpoint=places[1], timeline=12, lag_seconds=12345.6, receiver=None),
-            unreachable("db3", "it does not answer", endpoint=places[2]),
-        ),
-        NOW,
-    )
-    return spec, Assessment(observed, (), Health.DEGRADED, {})
 
 
 def rows(text: str, *names: str) -> Iterator[list[str]]:

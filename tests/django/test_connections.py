@@ -8,8 +8,8 @@ import pytest
 
 from haop.core.cluster import Cluster
 from tests import support
+from tests.django.scripts import python
 from tests.django.serving import served, urls
-from tests.django.test_multiple_databases import python
 
 BEGIN = """if True:
     import json, os, django; django.setup()

@@ -13,8 +13,8 @@ import pytest
 from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
+from tests.django.scripts import python
 from tests.django.serving import REPOSITORY, served, urls
-from tests.django.test_multiple_databases import python
 
 TRIAL = "tests.django.trial.settings"
 

@@ -1,16 +1,13 @@
 """Objects of a third database, and management commands on each alias, behave as in plain Django."""
 
 import json
-import os
-import subprocess
-import sys
 from typing import Any
 
 import pytest
 
 from haop.core.cluster import Cluster
 from tests import support
-from tests.django.serving import REPOSITORY, urls
+from tests.django.scripts import python
 
 
 @pytest.fixture
@@ -24,18 +21,6 @@ def legacy(plain: Cluster) -> Cluster:
                 done = python(plain, "-m", "django", "migrate", what, "--database", alias, PLAIN="1")
                 assert done.returncode == 0, done.stderr
     return plain
-
-
-def python(cluster: Cluster, *argv: str, **environment: str) -> "subprocess.CompletedProcess[str]":
-    variables = {
-        **os.environ,
-        **urls(cluster),
-        "DJANGO_SETTINGS_MODULE": "tests.django.contract.settings",
-        **environment,
-    }
-    return subprocess.run(
-        (sys.executable, *argv), cwd=REPOSITORY, env=variables, capture_output=True, text=True, timeout=120, check=False
-    )
 
 
 def outcomes(cluster: Cluster, **environment: str) -> Any:

@@ -11,9 +11,9 @@ from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import restore_health
+from tests.django.replay import replay_paused
+from tests.django.scripts import python
 from tests.django.serving import served
-from tests.django.test_multiple_databases import python
-from tests.django.test_read_routing import replay_paused
 
 KIT = "haop.django.HealthCheckMiddleware"
 SESSIONS: dict[str, Any] = {

@@ -4,26 +4,14 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 
 from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
+from tests.django.replay import replay_paused
 from tests.django.serving import REPOSITORY, served, urls
-
-
-@contextmanager
-def replay_paused(cluster: Cluster, standby: str) -> Iterator[None]:
-    support.sql(cluster, standby, "SELECT pg_wal_replay_pause()")
-    paused = "SELECT 1 WHERE pg_get_wal_replay_pause_state() = 'paused'"
-    wait_until(lambda: support.sql(cluster, standby, paused), deadline=20, waiting_for="replay to pause")
-    try:
-        yield
-    finally:
-        support.sql(cluster, standby, "SELECT pg_wal_replay_resume()")
 
 
 def test_reads_and_writes_are_routed_by_role(plain: Cluster) -> None:

@@ -14,8 +14,7 @@ from haop.drills.scenarios import drills, find, require_known
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
 from tests import support
-from tests.core.hosts import test_three_hosts
-from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
+from tests.drills.deployments import ON_ONE_MACHINE, ON_THREE_HOSTS, REFUSED, obstacles
 from tests.support import Quiet
 
 # Drills that always (MOVES) or never (STAYS) change the primary. For the others it depends on a race.
@@ -82,12 +81,10 @@ def test_a_deployment_refuses_exactly_the_drills_that_it_cannot_run(folder, runt
 @pytest.mark.quick
 def test_every_drill_has_a_test_case_that_runs_it():
     """These tests require the verdict "passed", so a refusal fails them."""
-    tests = (
-        test_each_drill_loses_nothing_and_leaves_a_healthy_cluster,
-        test_three_hosts.test_a_drill_over_hosts_loses_no_acknowledged_write,
-    )
-    cases = [case for test in tests for mark in test.pytestmark if mark.name == "parametrize" for case in mark.args[1]]
+    marks = test_each_drill_loses_nothing_and_leaves_a_healthy_cluster.pytestmark
+    cases = [case for mark in marks if mark.name == "parametrize" for case in mark.args[1]]
     names = {case if isinstance(case, str) else getattr(case, "values", case)[-1] for case in cases}
+    names.update(ON_THREE_HOSTS)  # tests/core/hosts/test_three_hosts.py runs them
     names.add("restore")  # tests/backup/test_corruption.py runs it
     assert names == drills().keys(), "add the drill to tests/drills/deployments.py"
     for runtime, run in ON_ONE_MACHINE.items():

@@ -23,8 +23,8 @@ from haop.drills.report import Event, Promoter, Report
 from haop.drills.series import Series, Suite
 from haop.drills.workload import AuditDetails
 from tests.browser import chromium
-from tests.drills.test_history import LOSSY, report
-from tests.unit.test_measure import history, usual
+from tests.drills.sample_reports import LOSSY, report
+from tests.unit.samples.drill_history import history, usual
 
 HOSTILE = "<script>alert(1)</script>\"'>&{{ 7*7 }}|`\x1b[2J\u202e" + "x" * 2**20
 EVENTS = (

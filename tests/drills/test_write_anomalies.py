@@ -58,7 +58,7 @@ def test_each_kind_of_write_anomaly_is_detected(folder: Path) -> None:
 @pytest.mark.quick
 def test_history_is_exported_in_elle_format(folder: Path) -> None:
     """Each micro-operation has one value, each operation completes once, and the last line reads all lists."""
-    from tests.unit.test_transactions import serial
+    from tests.unit.samples.transactions import serial
 
     ledger, lists = serial([Outcome.ACKNOWLEDGED, Outcome.INDETERMINATE, Outcome.REFUSED, Outcome.INDETERMINATE] * 5)
     ledger.read_back((), lists)

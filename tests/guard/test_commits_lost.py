@@ -13,7 +13,7 @@ from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
-from tests.core.postgres.test_salvage import damage
+from tests.core.postgres.diverging import damage
 from tests.guard.events import await_event
 
 

@@ -14,8 +14,8 @@ from tests.conftest import require_hosts
 from tests.core.compose.stacks import docker
 from tests.core.hosts import lab
 from tests.journeys.account import BOOT, Account
+from tests.journeys.images import images
 from tests.journeys.owner import Shell
-from tests.journeys.test_without_haop import images
 
 COMPOSE_FILE = "docker-compose.yml"
 CLUSTER = "gitea-ha"

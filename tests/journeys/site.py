@@ -12,8 +12,8 @@ from tests.applications.installation import HERE
 from tests.conftest import require_hosts
 from tests.core.compose.stacks import docker
 from tests.core.hosts import lab
+from tests.journeys.images import images
 from tests.journeys.owner import DOCKERD, Shell
-from tests.journeys.test_without_haop import images
 from tests.monitoring.receiver import Receiver
 
 COMPOSE_FILE = "docker-compose.yml"

@@ -17,8 +17,8 @@ from botocore.exceptions import ClientError
 
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.sftp import new_key
 from tests.backup.store import BUCKET, KEY, KEY_ID
-from tests.backup.test_sftp import new_key
 from tests.journeys.owner import Shell
 
 

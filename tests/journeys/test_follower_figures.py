@@ -10,9 +10,9 @@ import time
 import pytest
 
 from haop.core.project import load
+from tests.journeys.images import IMAGE
 from tests.journeys.owner import Shell
 from tests.journeys.site import COMPOSE_FILE, OLD, adopt, site_of, sql
-from tests.journeys.test_without_haop import IMAGE
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
 

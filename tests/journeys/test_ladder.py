@@ -13,7 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.applications.installation import clusters
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.conftest import require_compose
 from tests.journeys.journey import with_miniflux
 from tests.journeys.steps import PROTECTED

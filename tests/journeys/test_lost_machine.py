@@ -14,13 +14,13 @@ from tests.conftest import require_hosts
 from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
+from tests.journeys.images import images
+from tests.journeys.lost_machine import LOSS_SECONDS, put
 from tests.journeys.site import COMPOSE_FILE, sql
-from tests.journeys.test_without_haop import images
 from tests.monitoring.receiver import Receiver
 
 pytestmark = pytest.mark.timeout(2400)
 
-LOSS_SECONDS = 90
 CLUSTER = "news-ha"
 CONFIG, ENV, RECOVERY_FILE = f"{CLUSTER}/haop.toml", f"{CLUSTER}/.env", f"{CLUSTER}-recovery.env"
 FIRST_PASSWORD, SECOND_PASSWORD, MONITOR_PASSWORD = "of-the-database", "the-second-one", "the-second-one-of-the-monitor"
@@ -71,13 +71,6 @@ def two_users():
             shell.create()
             shell.install()
         yield shells
-
-
-def put(shell, files):
-    for name, text in files.items():
-        shell.file(name).write_text(text)
-        shell.file(name).chmod(0o644 if name == COMPOSE_FILE else 0o600)
-        shell.own(name)
 
 
 def install(shell):

@@ -14,9 +14,9 @@ from tests import support
 from tests.applications.writers import writing
 from tests.conftest import require_hosts
 from tests.core.hosts.support import image
+from tests.journeys.images import IMAGE
 from tests.journeys.owner import Shell
 from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
-from tests.journeys.test_without_haop import IMAGE
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
 

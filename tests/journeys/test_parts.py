@@ -21,8 +21,8 @@ from haop.core.state import directory
 from haop.errors import DeadlineExceeded
 from haop.guard import config as guard
 from haop.system.waiting import wait_until
+from tests.core.compose.current_engine import REGISTRY, UNPACKED, require_engine
 from tests.core.compose.stacks import build_test_image, docker
-from tests.core.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
 from tests.core.hosts import lab
 from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 from tests.conftest import require_hosts
-from tests.core.compose.test_current_engine import require_engine
+from tests.core.compose.current_engine import require_engine
 from tests.journeys.losses import trial
 from tests.journeys.losses.histories import named
 from tests.releases.versions import CURRENT, released

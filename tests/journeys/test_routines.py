@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.conftest import require_hosts
-from tests.core.compose.test_current_engine import require_engine
+from tests.core.compose.current_engine import require_engine
 from tests.journeys.twins.adopted import AdoptedTwin
 from tests.journeys.twins.comparison import compare
 from tests.journeys.twins.histories import dealt, named

@@ -26,8 +26,8 @@ from tests.journeys.forge import (
     sql,
     two_hosts,
 )
+from tests.journeys.images import IMAGE
 from tests.journeys.site import ALERT_SECONDS, build_notifier
-from tests.journeys.test_without_haop import IMAGE
 from tests.monitoring.receiver import Receiver
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]

@@ -11,14 +11,14 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.applications.clients import PASSWORD
 from tests.conftest import require_hosts
-from tests.core.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
+from tests.core.compose.current_engine import REGISTRY, UNPACKED, require_engine
 from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.forge import CLUSTER, COMPOSE_FILE, Forge, build_gitea, sql
+from tests.journeys.images import images
+from tests.journeys.lost_machine import LOSS_SECONDS, put
 from tests.journeys.owner import Shell
-from tests.journeys.test_lost_machine import LOSS_SECONDS, put
-from tests.journeys.test_without_haop import images
 
 pytestmark = pytest.mark.timeout(2400)
 

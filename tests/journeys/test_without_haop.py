@@ -10,20 +10,16 @@ from pathlib import Path
 import pytest
 
 from haop.core.state import directory
-from haop.guard import config as guard
 from haop.system.clock import current_moment
-from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
 from tests.applications.clients import PASSWORD, Miniflux
-from tests.applications.installation import HERE
 from tests.applications.writers import writing
 from tests.conftest import require_hosts
-from tests.core.compose.stacks import docker
 from tests.core.hosts import lab
+from tests.journeys.images import images
 from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver
 
-IMAGE = "postgres:18"
 ROOT = Path(__file__).parents[2]
 
 
@@ -66,16 +62,6 @@ def test_stack_survives_without_haop_and_its_folder(folder):
             assert {name: (folder / "shop" / name).read_text() for name in files} == files
             assert json.loads(owner.haop("-C", "shop", "status", "--json"))["primary"] == "db2"
             assert re.search(r"init done.*guard failover db2 done", owner.haop("-C", "shop", "events"), re.DOTALL)
-
-
-def images():
-    """A test host reaches no mirror, so it gets the images that Compose would build."""
-    own, endpoint = guard.image(), shipped("compose") / "endpoint"
-    tags = own["image"], built_image_tag("haop-endpoint", endpoint / "Dockerfile", base=IMAGE), "haop-test-miniflux"
-    docker("build", "--force-rm", "--tag", tags[0], "--build-arg", "PROMETHEUS=no", str(guard.image_folder()))
-    docker("build", "--force-rm", "--tag", tags[1], "--build-arg", f"BASE={IMAGE}", str(endpoint))
-    docker("build", "--force-rm", "--tag", tags[2], str(HERE / "miniflux"))
-    return [IMAGE, *tags]
 
 
 class Owner(Shell):

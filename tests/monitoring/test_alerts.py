@@ -11,10 +11,10 @@ from haop.model.finding import Finding, Severity
 from haop.monitoring import alerts
 from haop.monitoring.metrics import METRICS
 from tests.conftest import REQUIRED
+from tests.monitoring.alert_rules import ALERTS
 
 pytestmark = pytest.mark.quick
 
-ALERTS = {rule["alert"]: rule for group in yaml.safe_load(alerts.rules())["groups"] for rule in group["rules"]}
 HEALTHY = {"up": "1x200", "haop_observed": "1x200", "haop_alert_test": "0x200"}  # one sample a minute
 FINDINGS = [
     *(

@@ -12,7 +12,7 @@ from haop.monitoring import hosts
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
 from tests import support
-from tests.monitoring.test_tracker import START, Run, event, finding
+from tests.monitoring.tracking import START, Run, event, finding
 
 pytestmark = pytest.mark.quick
 

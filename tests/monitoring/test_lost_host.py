@@ -14,7 +14,7 @@ from haop.model.service import Endpoint
 from haop.monitoring import election, hosts
 from haop.monitoring.snapshot import HostNews, Sampler, Snapshot
 from tests import support
-from tests.monitoring.test_tracker import Run, finding, having
+from tests.monitoring.tracking import Run, finding, having
 from tests.observed import cluster, haop_toml, standby
 
 pytestmark = pytest.mark.quick

@@ -26,8 +26,8 @@ from tests.addons.pooler.support import pooler_table
 from tests.backup.support import archived, take_backup
 from tests.conftest import OLDEST, require
 from tests.guard.conftest import await_primary, await_watching
+from tests.monitoring.alert_rules import ALERTS
 from tests.monitoring.support import prometheus_of, series
-from tests.monitoring.test_alerts import ALERTS
 from tests.support import Quiet
 
 # The fields of a drill report that become metrics. A real drill's values would vary on a busy machine.

@@ -15,11 +15,11 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import Store
 from tests.backup.support import take_backup
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.conftest import require_compose
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import monitored, own_series
-from tests.restore.drill.test_cluster import with_store
+from tests.restore.drill.support import with_store
 
 pytestmark = pytest.mark.runtimes("hosts")
 

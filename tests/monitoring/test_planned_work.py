@@ -26,7 +26,7 @@ from haop.steps.follow.config import Link
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support
-from tests.monitoring.test_tracker import HEALTHY, Run, finding, having
+from tests.monitoring.tracking import HEALTHY, Run, finding, having
 from tests.observed import cluster, haop_toml, primary, standby
 
 pytestmark = pytest.mark.quick

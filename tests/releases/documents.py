@@ -74,17 +74,19 @@ from haop.steps.move.plan import MovePlan
 from haop.steps.move.request import MoveOutcome
 from haop.upgrade import major, minor, rehearsal
 from tests import support
-from tests.cli import test_changes, test_widths
-from tests.drills import test_history
+from tests.cli import sample_changes, sample_status
+from tests.drills import sample_reports
 from tests.releases.tour import keys
-from tests.unit import test_adoption_screens, test_backups, test_doctor, test_inventory
+from tests.unit.samples import adoption, doctor_facts
+from tests.unit.samples.inventory import INVENTORY
+from tests.unit.samples.repository import listing as sample_listing
 
 Documents = Iterator[tuple[str, Result | dict]]
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 ROOT = Path("/srv/shop-ha")
 FINDING = Finding(code="unreachable", severity=Severity.WARNING, message="db3 does not answer", node="db3")
-SPEC, _OBSERVED = test_widths.status()
+SPEC, _OBSERVED = sample_status.status()
 SEEN = replace(_OBSERVED, findings=(FINDING,))
 CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
 STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
@@ -119,7 +121,7 @@ def _run(command: str, *arguments: str, code: int = 0) -> tuple[str, dict]:
 
 
 def _adopt() -> Documents:
-    plan = replace(test_adoption_screens.adoption(dump=True), space=SPACE)
+    plan = replace(adoption.adoption(dump=True), space=SPACE)
     record = AdoptionRecord(container="shop-db-1", id="0f" * 32, taken=plan.taken, accounts=(), undo=())
     start = Mock(override=plan.override, remarks=plan.remarks, command="docker compose up")
     yield "adopt --dry-run", adopt.adopted(ROOT, plan, done=False)
@@ -177,11 +179,11 @@ def _follow() -> Documents:
 
 
 def _backups() -> Documents:
-    repository = parse(test_backups.listing())
+    repository = parse(sample_listing())
     lineages, files = [Lineage(name="original", repository=repository)], Status(taken_at=NOW.timestamp())
     yield "backup list", backup.with_files(backup.backups(repository, lineages), files, NOW)
     yield "backup list --offsite", backup.with_files(backup.offsite(lineages), files, NOW)
-    change = replace(test_changes.DROP, columns=Columns(dropped=("price",)))
+    change = replace(sample_changes.DROP, columns=Columns(dropped=("price",)))
     listing = Listing(changes=iter([change]), unread=[Unread(since=NOW, until=NOW, reason="a gap")], unknown_names=())
     yield "backup changes", changes.listed(Query(since=NOW), listing, "shop", "haop")
 
@@ -221,8 +223,10 @@ def _upgrade() -> Documents:
 
 def _drills() -> Documents:
     restoration = Restoration(backup="20260131T120000Z", expected=400, missing=0, surplus=0)
-    measured = replace(test_history.MEASURED, restoration=restoration, scripts=(measure.ClientFigures(client="a.sql"),))
-    run = test_history.report(fault="restore", measured=measured)
+    measured = replace(
+        sample_reports.MEASURED, restoration=restoration, scripts=(measure.ClientFigures(client="a.sql"),)
+    )
+    run = sample_reports.report(fault="restore", measured=measured)
     series = Series(fault="restore", wanted=1, reports=(run,))
     # The tour has the settings of a real run.
     yield "drill restore", {**_printed(drill_results.runs(Suite(series=(series,)))), "settings": {}}
@@ -246,12 +250,12 @@ def _diagnostics() -> Documents:
     )
     yield "check", check.result(SPEC, CheckReport(at=NOW, primary="db1", checks=(), readings=(table,)))
     yield "check (no primary)", check.failure(SPEC, NoPrimary("no primary"), lambda: SEEN)
-    facts = replace(test_doctor.healthy_facts("hosts"), firewall=(Rules(hosts=("h1",), script="table inet haop {}"),))
+    facts = replace(doctor_facts.healthy_facts("hosts"), firewall=(Rules(hosts=("h1",), script="table inet haop {}"),))
     yield "doctor", doctor.result(Examination(facts=facts, diagnoses=()), ())
     event = Event(at=NOW, actor="guard", action="guard failover", outcome="done")
     with patch.object(guard, "observe", return_value=SEEN):
         yield "guard status", guard.result(CLUSTER, Mock(guard=None, state={}, events=[event]))
-    yield "list", inventory.result(test_inventory.INVENTORY)
+    yield "list", inventory.result(INVENTORY)
     with support.folder() as folder:
         path = folder / "report.tar.gz"
         yield "report", report.written(path, archive.write(path, NOW, lambda: [Part("status.json", "{}")]))

@@ -13,15 +13,16 @@ from haop.guard import process
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import snapshots, support
+from tests.backup.offsite import sync_offsite
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived, cleaned_up, second_project, time_between_commits
-from tests.backup.test_offsite import sync_offsite
 from tests.conftest import REQUIRED
 from tests.copies import assert_refused, copy_of
 from tests.core.compose import stacks
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
 from tests.guard.conftest import await_watching
+from tests.releases.clusters import healthy_primary, rows, write
 from tests.releases.versions import (
     CURRENT,
     FIFTH,
@@ -33,43 +34,17 @@ from tests.releases.versions import (
     Version,
     append,
     baseline_exit_code,
-    baseline_findings,
     project_of,
     released,
     start,
 )
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, fail_over
+from tests.steps.adoption.shop import ROWS, SHOP, fail_over
 
 pytestmark = pytest.mark.timeout(1500)
 
 
-def write(version: Version, project: Path, first: int, last: int) -> None:
-    version.run(
-        project,
-        "psql",
-        "-c",
-        "CREATE TABLE IF NOT EXISTS ledger (id int PRIMARY KEY)",
-        "-c",
-        f"ALTER TABLE ledger OWNER TO shop; INSERT INTO ledger SELECT generate_series({first}, {last})",
-    )
-
-
-def rows(project: Path) -> list[int]:
-    cluster = Cluster.of(load(project))
-    found = support.sql(cluster, support.primary_of(cluster), "TABLE public.ledger ORDER BY id", database="shop")
-    return [number for (number,) in found]
-
-
 def events(version: Version, project: Path) -> list[dict]:
     return [json.loads(line) for line in version.run(project, "events", "--json").out.splitlines()]
-
-
-def healthy_primary(project: Path, *command: str, old_guard: bool = False) -> str:
-    """Runs a command that prints the status, which must have no new problem."""
-    status = CURRENT.json(project, *command, code=baseline_exit_code(project))
-    assert {each["code"] for each in status["findings"] if each["severity"] != "info"} == baseline_findings(project)
-    assert ("guard-outdated" in {each["code"] for each in status["findings"]}) == old_guard
-    return status["primary"]
 
 
 def assert_looking_writes_nothing(project: Path, folder: Path) -> None:

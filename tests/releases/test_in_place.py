@@ -14,7 +14,7 @@ from tests.core.compose.stacks import docker
 from tests.guard.conftest import await_primary, await_watching, guard_log
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address
-from tests.releases.test_clusters import healthy_primary, rows, write
+from tests.releases.clusters import healthy_primary, rows, write
 from tests.releases.versions import CURRENT, FIFTH, LAST, append, baseline_exit_code, project_of, released, start
 from tests.steps.follow.pair import Machine, ssh_to_here
 

@@ -11,7 +11,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.backup.store import KEY, KEY_ID, Store
 from tests.backup.support import cleaned_up
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.restore.machine.machines import URL, remove
 from tests.steps.protect.stack import HAOP, plain
 from tests.support import free_ports

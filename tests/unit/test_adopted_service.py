@@ -15,9 +15,9 @@ from haop.core.runtimes.compose import preflight, spare_ports
 from haop.errors import HaopError, Refused
 from haop.steps.adoption import memory, plan
 from haop.steps.file_sync import compose_files
-from tests.unit.test_adoption import OLD, SERVER
-from tests.unit.test_adoption_screens import NAME, adoption
-from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, spec, written
+from tests.unit.samples.adoption import NAME, adoption
+from tests.unit.samples.old_container import OLD, SERVER
+from tests.unit.samples.override import ON_ONE_MACHINE_BY_0_3, rendered, spec, written
 
 USER = "services:\n  db:\n    image: postgres:17\n    volumes:\n    - data:/data\nvolumes:\n  data: null\n"
 MB = 2**20

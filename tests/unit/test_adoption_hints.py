@@ -6,7 +6,7 @@ from haop.application import override_file
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.steps.adoption import findings
-from tests.unit.test_override_text import rendered
+from tests.unit.samples.override import rendered
 
 
 def appended_to_second_file(folder: Path) -> Override:

@@ -1,6 +1,5 @@
 """The image of a container, after its name has moved or either is gone."""
 
-from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
 import pytest
@@ -13,6 +12,7 @@ from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.core.runtimes.compose.stack import ContainerCreator
 from haop.errors import HaopError
 from haop.model.service import State
+from tests.unit.samples.project import project_in
 
 
 def engine_with(known):
@@ -48,13 +48,6 @@ def test_failed_build_is_not_its_own_cause():
 
 def test_image_that_is_gone_is_known_by_its_id():
     assert engine_with({}).digest("sha256:01") == "sha256:01"
-
-
-def project_in(folder):
-    node = SimpleNamespace(name="db1")
-    return SimpleNamespace(
-        state_directory=None, records=folder, spec=MagicMock(nodes=[node], layout=Mock(data="/data"))
-    )
 
 
 def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot_be_restored(tmp_path):

@@ -10,7 +10,7 @@ from haop.core.engines.patroni import cuts
 from haop.core.engines.patroni.survey import EtcdKeys
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Severity
-from tests.unit.test_hosts import document
+from tests.unit.samples.hosts import document
 
 VOTE = json.dumps(Vote(Term("db1", 7, 3, "10.0.0.1", 5432, 8008), "boot"))
 

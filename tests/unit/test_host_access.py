@@ -15,7 +15,7 @@ from haop.errors import Refused
 from haop.model import admission
 from haop.model.admission import Entry
 from haop.model.config.spec import ClusterSpec
-from tests.unit.test_hosts import changed, document
+from tests.unit.samples.hosts import changed, document
 
 HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")
 ANA, BOB = Entry(("192.0.2.1/32",), "now"), Entry(("192.0.2.2/32",), "now")

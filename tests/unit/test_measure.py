@@ -1,7 +1,6 @@
 """From a history to figures to a verdict: tables of cases, and properties that hold for every history."""
 
 import random
-from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -11,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from haop.drills import ledger as ledger_file
-from haop.drills.ledger import PACE_SECONDS, ClusterEvent, Ledger, Log, Outcome, Page, Source, WriteTarget
+from haop.drills.ledger import PACE_SECONDS, Ledger, Log, Outcome, Page, WriteTarget
 from haop.drills.measure import (
     ClientFigures,
     Measurement,
@@ -23,50 +22,9 @@ from haop.drills.measure import (
 )
 from haop.errors import HaopError
 from haop.model.config.drills import Objectives
+from tests.unit.samples.drill_history import ACK, END, FAULT, PROVEN, REFUSED, UNKNOWN, history, log, usual
 
-ACK, REFUSED, UNKNOWN = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.INDETERMINATE
-FAULT, END = 10.0, 13.5
-PROVEN = [
-    ClusterEvent(10.01, "is stopped", "db1", Source.RUNTIME),
-    ClusterEvent(10.02, "stops answering", "db1", Source.OBSERVER),
-]
 STRICT = Objectives(write_recovery_seconds=2.0, read_recovery_seconds=0.5, lost_writes=0)
-
-
-def log(*spans: tuple[float, float, str], client: str = "writer 1", first: int = 1, step: int = 3) -> Log:
-    """A client that succeeds at its pace during each span, on that node."""
-    made = Log(client, first=first, step=step)
-    for start, end, node in spans:
-        for beat in range(round((end - start) / PACE_SECONDS)):
-            begun = start + beat * PACE_SECONDS
-            made.append(begun, begun + 0.001, ACK, node)
-    return made
-
-
-def usual(client: str = "writer 1", first: int = 1) -> Log:
-    """Acknowledged by db1 until the fault, and by db2 from 0.3 s after it until the end."""
-    return log((9.0, FAULT, "db1"), (10.3, END, "db2"), client=client, first=first)
-
-
-def history(*writers: Log, lost: Sequence[int] = (), extra: Sequence[int] = (), **changes: object) -> Ledger:
-    """Everything that was acknowledged survives, except what is named."""
-    made = Ledger(
-        old_primary="db1",
-        target="db1",
-        witnesses=[Source.RUNTIME, Source.OBSERVER],
-        fault_at=FAULT,
-        promoted_at=10.2,
-        redundant_at=13.0,
-        ended_at=END,
-    )
-    made.writers, made.readers, made.moments = [*writers], [log((9.0, END, "db2"), client="reader")], [*PROVEN]
-    made.pinned = Log(made.pinned.client, first=3, step=3)
-    made.idle = log((9.0, END, ""), client="haop itself")
-    for name, value in changes.items():
-        setattr(made, name, value)
-    rows = {write.id for each in (*writers, made.pinned) for write in each if write.outcome is ACK}
-    made.read_back(sorted((rows - set(lost)) | set(extra)))
-    return made
 
 
 def reason(ledger: Ledger, objectives: Objectives = STRICT) -> tuple[Result, str]:

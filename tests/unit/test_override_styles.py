@@ -10,7 +10,7 @@ from haop.application import markers, override_text
 from haop.errors import Refused
 from haop.model.named_folder import folder_in
 from haop.system.programs import run
-from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, OVER_HOSTS_BY_0_3, rendered, spec
+from tests.unit.samples.override import ON_ONE_MACHINE_BY_0_3, OVER_HOSTS_BY_0_3, rendered, spec
 
 
 class Reset:

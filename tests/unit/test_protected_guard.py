@@ -12,8 +12,8 @@ from haop.core.project import CONFIG, load_folder, rendering, toml_text
 from haop.steps.adoption import plan
 from haop.steps.protect import conversion, server
 from haop.steps.protect.records import Examination
-from tests.unit.test_adoption_screens import adoption
-from tests.unit.test_inventory import CONTAINER
+from tests.unit.samples.adoption import adoption
+from tests.unit.samples.protected import CONTAINER
 
 RUNNING = {"Id": "db-id", "State": {"Status": "running", "StartedAt": "t"}, "HostConfig": {"NetworkMode": "shop"}}
 

@@ -20,7 +20,7 @@ from haop.diagnostics.doctor.protection import answers
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
 from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
-from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
+from tests.unit.samples.doctor_facts import container, healthy_facts, spec, status_finding
 
 DRILLED = datetime(2026, 1, 31, 12, tzinfo=UTC)
 SIDECARS = {"backup": Archive(repository="/mnt/backups"), "offsite": Offsite(store="bucket")}

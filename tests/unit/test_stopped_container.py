@@ -9,7 +9,7 @@ from haop.core.runtimes.compose import logs, preflight
 from haop.core.runtimes.compose.fence import ContainerFence
 from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.model.service import ServiceState, State
-from tests.unit.test_container_images import project_in
+from tests.unit.samples.project import project_in
 
 DATA = PurePosixPath("/volume/data")
 STOPPED = {

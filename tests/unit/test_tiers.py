@@ -1,5 +1,6 @@
-"""Runs that are resumed."""
+"""Runs that are resumed, and the structure of the tests."""
 
+import ast
 import os
 import re
 import shutil
@@ -71,3 +72,16 @@ def test_only_what_a_dead_run_has_left_is_removed(tmp_path):
         leftovers.remove_all([tmp_path])
         assert [folder.exists() for folder in folders] == [False, True]
         assert (servers[0].wait(), servers[1].poll()) == (-signal.SIGKILL, None)
+
+
+def test_no_module_imports_from_a_module_of_tests():
+    """Shared helpers and fixtures have modules of their own, so that a module of tests can be split or removed."""
+    found = [
+        f"{path.relative_to(checkout.ROOT)}:{node.lineno}"
+        for folder in ("tests", "benchmarks", "docs")
+        for path in (checkout.ROOT / folder).rglob("*.py")
+        if "test_" in (text := path.read_text())
+        for node in ast.walk(ast.parse(text))
+        if isinstance(node, ast.Import | ast.ImportFrom) and re.search(r"[ .]test_", ast.unparse(node))
+    ]
+    assert found == []

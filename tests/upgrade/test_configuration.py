@@ -15,7 +15,7 @@ from haop.upgrade import records
 from haop.upgrade.configuration import config_with_programs, former_images, target_programs
 from haop.upgrade.records import Phase, Programs, UpgradeRecord
 from tests.observed import haop_toml
-from tests.unit import test_backups
+from tests.unit.samples.repository import listing
 
 pytestmark = pytest.mark.quick
 TEXT = """[cluster]
@@ -92,6 +92,6 @@ def test_printed_copy_of_former_backups_has_the_image_that_it_needs(tmp_path, pr
         sides = {"before": before, "after": Programs(17, present)}
         record = UpgradeRecord(phase=Phase.DONE, primary="db1", by_dump=False, update_extensions=False, **sides)
         records.write(project, record, Phase.DONE)
-    repository = replace(parse(test_backups.listing()), postgres=15, ended=datetime(2026, 1, 1, tzinfo=UTC))
+    repository = replace(parse(listing()), postgres=15, ended=datetime(2026, 1, 1, tzinfo=UTC))
     listed = output.offsite([Lineage(name="old", repository=repository)], former_images(project))
     assert f"to restore it: haop copy ../postgres15 --offsite --line old --postgres 15{option}" in listed.text

@@ -14,9 +14,10 @@ from haop.upgrade import records
 from tests import support
 from tests.addons.logical.support import LOGICAL
 from tests.addons.pooler.support import pooler_table
+from tests.backup.offsite import store  # noqa: F401 - a fixture
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived
-from tests.backup.test_offsite import docker_bridge, store  # noqa: F401 - a fixture
+from tests.bridge import docker_bridge
 from tests.conftest import SEED
 from tests.failure_points import interrupt
 from tests.guard.conftest import await_healthy, await_primary, await_watching

@@ -6,7 +6,7 @@ import subprocess
 from tests.conftest import require_compose
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import try_docker
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP
+from tests.steps.adoption.shop import ROWS, SHOP
 
 DOCKERFILE = """FROM postgres:17
 RUN sed -i -E 's/^(postgres:x):[0-9]+:[0-9]+/\\1:70:70/' /etc/passwd

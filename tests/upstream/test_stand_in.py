@@ -14,9 +14,9 @@ import pytest
 from haop.system.waiting import wait_until
 from tests import checkout, support
 from tests.conftest import require_compose
+from tests.core.compose.current_engine import UNPACKED, require_engine
 from tests.core.compose.stacks import build_test_image, docker, try_docker
-from tests.core.compose.test_current_engine import UNPACKED, require_engine
-from tests.upstream.test_table import ALL_PASSED, rows
+from tests.upstream.table import ALL_PASSED, rows
 
 
 @contextmanager

@@ -7,9 +7,9 @@ import pytest
 from tests.upstream.__main__ import main, run
 from tests.upstream.images import IMAGES, NoImageForArchitecture, is_stand_in
 from tests.upstream.report import STEPS, Result
+from tests.upstream.table import ALL_PASSED, rows
 
 pytestmark = pytest.mark.quick
-ALL_PASSED = ["passed"] * 8
 
 
 class FakeTrial:
@@ -30,24 +30,6 @@ class FakeTrial:
             self.taken.append(step)
 
         return take
-
-
-def rows(out):
-    """The cells of the table, by image."""
-    lines = [[cell.strip() for cell in line.strip("|").split("|")] for line in out.splitlines() if line[:1] == "|"]
-    assert lines[0] == [
-        "image",
-        "pull",
-        "start",
-        "protect",
-        "restore",
-        "adopt",
-        "failover",
-        "undo",
-        "cleanup",
-        "digest",
-    ]
-    return {image: cells for image, *cells in lines[2:]}
 
 
 def test_table_has_digests_and_marks_stand_ins(capsys):

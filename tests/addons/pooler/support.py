@@ -13,11 +13,13 @@ import pytest
 from haop.addons.connect import dsn
 from haop.addons.pooler import feature as pooler
 from haop.core.cluster import Cluster
+from haop.core.operations import switchover
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
 from tests.core.compose import stacks
+from tests.support import Quiet
 
 
 @dataclass
@@ -128,3 +130,17 @@ def answers(conninfo: str) -> bool:
         connect(conninfo).close()
         return True
     return False
+
+
+def switch_over(cluster: Cluster, *, force: bool = False) -> None:
+    switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
+
+
+def reads_from_standby(cluster: Cluster) -> bool | None:
+    """Whether a standby answers reads; None if a session was just lost."""
+    try:
+        with connect(pooler_dsn(cluster, read=True)) as link:
+            ((standby,),) = link.execute("SELECT pg_is_in_recovery()").fetchall()
+    except psycopg.Error:
+        return None
+    return bool(standby)

@@ -12,8 +12,17 @@ from psycopg.conninfo import make_conninfo
 
 from haop.system.waiting import wait_until
 from tests import support
-from tests.addons.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn, version
-from tests.addons.pooler.test_pooler import reads_from_standby, switch_over
+from tests.addons.pooler.support import (
+    answers,
+    await_writes,
+    clients,
+    connect,
+    pooled,
+    pooler_dsn,
+    reads_from_standby,
+    switch_over,
+    version,
+)
 from tests.conftest import require
 
 OTHER = 'Other-db.2 "b"'

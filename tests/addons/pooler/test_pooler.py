@@ -13,14 +13,23 @@ from psycopg.conninfo import make_conninfo
 from haop.addons.pooler.config import Pooler
 from haop.addons.pooler.feature import RunningPooler
 from haop.core.cluster import Cluster
-from haop.core.operations import rejoin, switchover
+from haop.core.operations import rejoin
 from haop.core.operations.up import up
 from haop.core.project import load_folder
 from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
 from haop.system.waiting import wait_until
 from tests import support
-from tests.addons.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn
+from tests.addons.pooler.support import (
+    answers,
+    await_writes,
+    clients,
+    connect,
+    pooled,
+    pooler_dsn,
+    reads_from_standby,
+    switch_over,
+)
 from tests.support import Quiet
 
 
@@ -28,10 +37,6 @@ from tests.support import Quiet
 def shop(runtime: str) -> Iterator[Cluster]:
     with pooled(runtime) as cluster:
         yield cluster
-
-
-def switch_over(cluster: Cluster, *, force: bool = False) -> None:
-    switchover.execute(cluster, switchover.plan(cluster, None), Quiet(), lambda *_: None, force=force)
 
 
 @pytest.mark.runtimes("local", "hosts")  # test_clients.py has a switchover on Compose
@@ -116,16 +121,6 @@ def test_reads_prefer_standby_and_fall_back_to_primary(shop: Cluster) -> None:
     wait_until(lambda: reads_from_standby(shop) is False, deadline=30, waiting_for="reads from the primary")
     up(shop, Quiet())
     wait_until(lambda: reads_from_standby(shop), deadline=30, waiting_for="reads from the standby again")
-
-
-def reads_from_standby(cluster: Cluster) -> bool | None:
-    """Whether a standby answers reads; None if a session was just lost."""
-    try:
-        with connect(pooler_dsn(cluster, read=True)) as link:
-            ((standby,),) = link.execute("SELECT pg_is_in_recovery()").fetchall()
-    except psycopg.Error:
-        return None
-    return bool(standby)
 
 
 def test_pooler_pause_times_out(shop: Cluster) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from haop.system.waiting import wait_until
 from tests.backup.files.application import uploads, write
-from tests.backup.files.test_snapshots import configure, restored, snapshots
+from tests.backup.files.snapshots import configure, restored, snapshots
 from tests.restore.machine.machines import lost_stack, restore
 from tests.steps.protect.stack import DATA, plain
 

@@ -14,7 +14,7 @@ from haop.backup.files.task import DAY, Task
 from haop.backup.files.worker import maintenance
 from haop.model.service import ServiceState, State
 from haop.system import programs
-from tests.backup.test_periodic import Calendar, days_from
+from tests.backup.dated_backups import Calendar, days_from
 
 pytestmark = pytest.mark.quick
 

@@ -12,7 +12,7 @@ from haop.backup.files.choice import Choice
 from haop.backup.files.protocol import Prune
 from haop.system.progress import NO_PROGRESS
 from tests.backup.files.application import described
-from tests.backup.files.test_stores import files, store  # noqa: F401 - fixtures
+from tests.backup.files.stores import files, store  # noqa: F401 - fixtures
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -10,16 +10,16 @@ import threading
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 
 import pytest
 
 from haop.backup.files.records import STATUS
 from haop.backup.service import BackupService
 from haop.core.cluster import Cluster
-from haop.core.project import load, toml_text
+from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests.backup.files.application import APP_USER, add_application, described, fill, uploads, write
+from tests.backup.files.snapshots import configure, restored, snapshots
 from tests.steps.protect.stack import DATA, HAOP, plain
 
 pytestmark = pytest.mark.timeout(900)
@@ -33,24 +33,6 @@ def stack():
         write(made.folder.parent / "outside/media/index/root.bolt", "of a search index")
         made.plan = made.protect("--backup-files", "--exclude", "./logs", "--exclude", "uploads/*.tmp")
         yield made
-
-
-def restored(stack, path, *target):
-    """Restore a path, and return where haop says that it is."""
-    where = re.search(r"(?m)^restored .* as (.*)", stack.haop("restore", "--path", path, *target or ["--latest"]))[1]
-    if in_volume := re.fullmatch(r"(?:(.*) in )?the volume (\S+)", where):
-        return stack.volume(in_volume[2]) / (in_volume[1] or "")
-    return Path(where)
-
-
-def configure(stack, code=0, **keys):
-    config = stack.project / "haop.toml"
-    config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
-    stack.haop("up", "--yes", code=code)
-
-
-def snapshots(stack):
-    return {each.name for each in stack.repository.glob("haop-files/snapshots/*") if "tmp" not in each.name}
 
 
 def test_plan_names_each_mount_and_status_shows_the_age(stack):

@@ -1,80 +1,34 @@
 """restic's container with each kind of offsite store."""
 
-import secrets
 import time
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
-from haop.application.declared import ComposeLocation
 from haop.backup.config import Archive
 from haop.backup.files import jobs, restore, timer
 from haop.backup.files.choice import Choice
-from haop.backup.files.manifest import Manifest, Mount
-from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost, Take, Taken
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost
 from haop.backup.files.records import Selection
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
-from haop.backup.store.access import StoreAccess
 from haop.clients.docker import file_workers
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
-from tests.backup.files.application import described, fill, write
-from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
-from tests.backup.test_sftp import new_key
-from tests.conftest import require_compose
+from tests.backup.files.application import described, write
+from tests.backup.files.stores import files, store
+from tests.backup.sftp import new_key
+from tests.backup.store import BUCKET, KEY
+from tests.bridge import docker_bridge
 from tests.core.compose.stacks import docker
 from tests.journeys import stores
 from tests.releases.versions import CHECKOUT
 
-
-class Files:
-    def __init__(self, folder):
-        self.name, self.folder = f"files{secrets.token_hex(3)}", folder / "data"
-        self.mount = Mount(name="./data", source="./data", location=str(self.folder))
-        fill(self.folder)
-
-    def connect(self, url, variables, as_of=None):
-        access = StoreAccess.from_variables({"OFFSITE_STORE": url, "OFFSITE_PASSWORD": "to open it", **variables})
-        store = jobs.store_of(access.offsite, access.variables, as_of)
-        self.repository = jobs.FileRepository(cluster=self.name, cluster_id="0123", store=store)
-
-    def connect_s3(self, store, as_of=None):
-        variables = {"OFFSITE_ENDPOINT": store.url, "OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY}
-        self.connect(f"s3://{BUCKET}/shop", variables, as_of)
-
-    def take(self, inspection=None):
-        manifest = Manifest(project={}, project_name="", database="db", user=0, group=0, mounts=(self.mount,))
-        job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
-        job = replace(job, inspection=inspection or Inspect())
-        return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
-
-    def restored(self, choice=None):
-        listing, site = restore.list_snapshots(self.repository, None, NO_PROGRESS), self.folder.with_name("new")
-        newest = listing.snapshots[-1]
-        manifest = listing.manifests[newest.id]
-        places = restore.places(manifest, ComposeLocation(str(site), "new"))
-        restore.run(self.repository, choice or Choice(newest), manifest, places, NO_PROGRESS)
-        return described(site / "data")
-
-
-@pytest.fixture
-def files(folder):
-    require_compose()
-    jobs.provide_image(NO_PROGRESS)
-    yield (made := Files(folder))
-    docker("volume", "rm", "--force", jobs.cache_volume(made.name))
-
-
-@pytest.fixture
-def store(files):
-    with Store(docker_bridge()).running() as running:
-        files.connect_s3(running)
-        yield running
+__all__ = ["files", "store"]  # fixtures
 
 
 def test_base_of_the_image_names_a_debian_with_restic_of_0_17_or_newer():

@@ -8,7 +8,7 @@ from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.stacks import loaded, try_docker
-from tests.steps.adoption.test_adopt import require_image
+from tests.steps.adoption.old_container import require_image
 
 STACK = """\
 # The comment of a user.

@@ -8,7 +8,7 @@ from tests import support
 from tests.addons.pooler.support import answers, pooler_dsn, pooler_table
 from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
 from tests.core.compose import stacks
-from tests.core.compose.test_lifecycle import SCRIPTS, await_health, with_scripts
+from tests.core.compose.init_scripts import SCRIPTS, await_health, with_scripts
 
 
 @pytest.fixture(scope="module")

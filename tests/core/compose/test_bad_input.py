@@ -17,7 +17,7 @@ import pytest
 from haop.core.cluster import Cluster
 from haop.model.health import Health
 from tests import support
-from tests.cli.test_bad_input import Refusals, edit, snapshot
+from tests.cli.refusals import Refusals, edit, snapshot
 from tests.conftest import Haop
 from tests.core.compose import stacks
 

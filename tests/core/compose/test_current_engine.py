@@ -1,42 +1,20 @@
 """A cluster on a current Docker engine: BuildKit, the containerd store, and images that are pulled from a registry."""
 
 import json
-import os
-import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
-
-import pytest
 
 from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose import stacks
+from tests.core.compose.current_engine import DOCKERD, IMAGE, PATH, REGISTRY, STACK, UNPACKED, require_engine
 from tests.core.hosts import lab
 
-UNPACKED = Path("/var/tmp/haop-current-engine")  # noqa: S108 - as in .ci/current-engine
-PATH = f"{UNPACKED}/usr/bin:{UNPACKED}/usr/sbin:{os.environ['PATH']}"
-REGISTRY = "127.0.0.1:5000"  # on the test host
-DOCKERD = (
-    "env",
-    f"PATH={PATH}",
-    "dockerd",
-    "--feature=containerd-snapshotter=true",
-    f"--registry-mirror=http://{REGISTRY}",
-)
-IMAGE = "postgres:18"
 # Only BuildKit knows --mount.
-
-
-def require_engine():
-    if not UNPACKED.is_dir():
-        pytest.skip(f"no current Docker engine in {UNPACKED} (.ci/current-engine unpacks one)")
-    if os.getuid() != 0 or not all(map(shutil.which, ("sshd", "ip", "unshare"))):
-        pytest.skip("a host of namespaces needs root, sshd, ip and unshare")
 
 
 @contextmanager
@@ -60,17 +38,6 @@ def current_host(folder, images):
         run("docker", "push", pushed)
         run("docker", "rmi", IMAGE, pushed)
         yield run
-
-
-STACK = """name: {name}
-services:
-  db:
-    image: {image}
-    environment: {{POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
-    volumes: ["data:/var/lib/postgresql"]
-    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 3s, retries: 40}}
-volumes: {{data: {{}}}}
-"""
 
 
 NEWEST = """

@@ -12,7 +12,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
-from tests.steps.adoption.test_adopt_routines import SHOP, succeed
+from tests.steps.adoption.shop import SHOP, succeed
 
 IMAGE = "haop-test-five-extensions"
 DATA = """

@@ -1,6 +1,5 @@
 """The lifecycle of a stack, with and without haop: reboots, health checks, init scripts."""
 
-import gzip
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -11,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from haop.core.cluster import Cluster
-from haop.core.project import load
 from haop.model.health import Health
 from haop.model.status import Reachable
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.core.compose import stacks
+from tests.core.compose.init_scripts import SCRIPTS, await_health, health, with_scripts
 
 ROWS = [(42,)]
 
@@ -96,21 +95,6 @@ def test_up_waits_for_a_stack_that_is_already_starting(pair: Cluster) -> None:
 # --- Health checks
 
 
-def health(cluster: Cluster, node: str) -> tuple[str, str]:
-    """Docker's health status, and the output of the last check."""
-    found = stacks.inspect(cluster, node)["State"]["Health"]
-    return found["Status"], found["Log"][-1]["Output"].strip() if found["Log"] else ""
-
-
-def await_health(cluster: Cluster, node: str, word: str, output: str) -> None:
-    wait_until(
-        lambda: health(cluster, node) == (word, output),
-        deadline=stacks.SECONDS,
-        pause=0.5,
-        waiting_for=f"{node} to be {word}: {output}",
-    )
-
-
 def assert_killed_health_check_is_harmless(cluster: Cluster) -> None:
     """Docker kills only the check's shell. The exit of its children is no crash."""
     slow = """mkdir /tmp/slow; real=$(command -v psql)
@@ -138,25 +122,6 @@ def test_health_check_reports_role_and_fails_without_streaming(pair: Cluster) ->
 
 
 # --- Init scripts
-
-
-def with_scripts(cluster: Cluster, scripts: dict[str, bytes]) -> Cluster:
-    (home := cluster.project.root / "initdb.d").mkdir()
-    for name, text in scripts.items():
-        (home / name).write_bytes(text)
-    config = cluster.project.root / "haop.toml"
-    config.write_text(config.read_text().replace("# init_scripts =", "init_scripts ="))
-    return Cluster.of(load(cluster.project.root))
-
-
-SCRIPTS = {
-    "1.sql": b"CREATE TABLE ran (script text, place text, host text DEFAULT ''); "
-    b"INSERT INTO ran VALUES ('sql', current_database())",
-    "2.sh": b'set -e\npsql -v ON_ERROR_STOP=1 --username "$POSTGRES_USER" --dbname "$POSTGRES_DB" <<SQL\n'
-    b"INSERT INTO ran VALUES ('sh', current_database(), '$(hostname)')\nSQL\n",
-    "3.sql.gz": gzip.compress(b"INSERT INTO ran VALUES ('gz', current_database());\n"),
-    "README": b"this is no script\n",
-}
 
 
 # A server that is killed with its container leaves a lock file, whose PID exists again at the next start.

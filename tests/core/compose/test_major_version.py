@@ -8,7 +8,7 @@ from haop.core.state.records.configuration import DATA_VERSION
 from haop.model.service import State
 from haop.system.waiting import wait_until
 from tests import support
-from tests.cli.test_bad_input import edit
+from tests.cli.refusals import edit
 from tests.conftest import require_compose
 from tests.core.compose import stacks
 

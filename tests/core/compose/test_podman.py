@@ -11,7 +11,7 @@ import pytest
 from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.system.waiting import wait_until
 from tests import support
-from tests.core.compose.test_current_engine import IMAGE, STACK, UNPACKED, require_engine
+from tests.core.compose.current_engine import IMAGE, STACK, UNPACKED, require_engine
 from tests.core.hosts import lab
 
 

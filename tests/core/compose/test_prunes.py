@@ -14,7 +14,7 @@ from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
-from tests.core.compose.test_current_engine import DOCKERD, IMAGE, PATH, STACK, UNPACKED, require_engine
+from tests.core.compose.current_engine import DOCKERD, IMAGE, PATH, STACK, UNPACKED, require_engine
 from tests.core.hosts import lab
 
 KEEPERS = ("ps", "--all", "--quiet", "--filter=label=io.haop.keeper")

@@ -9,7 +9,7 @@ from haop.application import override_file, start_command, without_override
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.steps.adoption import override_placement, override_setup
-from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, written
+from tests.unit.samples.override import ON_ONE_MACHINE_BY_0_3, rendered, written
 
 FILES = {
     "compose.yaml": "name: shop\nservices: {db: {image: postgres, volumes: ['data:/data']}}\nvolumes: {data: {}}",

@@ -24,8 +24,8 @@ from tests.copies import assert_refused, copy_of
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
 from tests.core.hosts.support import dry_run, move_target, this_host
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, findings, succeed
-from tests.steps.adoption.test_adopt_start import commit, git
+from tests.steps.adoption.git import commit, git
+from tests.steps.adoption.shop import ROWS, SHOP, findings, succeed
 
 pytestmark = pytest.mark.timeout(1200)
 

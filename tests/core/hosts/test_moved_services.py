@@ -10,6 +10,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import load, toml_text
 from haop.model.service import State
 from tests import support
+from tests.backup.offsite import sync_offsite
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import (
     await_archived,
@@ -21,7 +22,6 @@ from tests.backup.support import (
     with_repository,
     write,
 )
-from tests.backup.test_offsite import sync_offsite
 from tests.conftest import require_compose
 from tests.core.hosts.support import move_target
 from tests.monitoring.support import docker_bridge_address

@@ -8,7 +8,7 @@ from haop.core.engines.patroni.services import services
 from haop.core.project import certificates
 from haop.model.config.spec import ClusterSpec
 from tests import support
-from tests.unit.test_hosts import document
+from tests.unit.samples.hosts import document
 
 pytestmark = pytest.mark.quick
 

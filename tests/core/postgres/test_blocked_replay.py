@@ -28,7 +28,7 @@ from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
-from tests.core.postgres.test_salvage import KILLED, ROWS, damage, diverge, row_counts
+from tests.core.postgres.diverging import KILLED, ROWS, damage, diverge, row_counts
 from tests.support import Quiet
 
 # An operator's own settings, which must survive.

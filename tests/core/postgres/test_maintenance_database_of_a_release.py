@@ -6,7 +6,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import load
 from tests import support
 from tests.addons.pooler.support import answers, pooler_dsn, pooler_table
-from tests.core.postgres.test_maintenance_database import await_health, copy_and_rename
+from tests.core.postgres.maintenance_database import await_health, copy_and_rename
 from tests.releases.versions import CURRENT, append, baseline_exit_code, project_of, released, start
 
 

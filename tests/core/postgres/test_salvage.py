@@ -6,7 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,15 +27,10 @@ from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
 from haop.model.promotion import AcceptedLoss
-from haop.model.status import Reachable
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
-
-ROWS = 5000
-# Hide and restore the files from which a node's timeline can be read.
-HIDE = 'mkdir "$PGDATA.away"; mv "$PGDATA/pg_wal" "$PGDATA/global/pg_control" "$PGDATA.away"'
-SHOW = 'mv "$PGDATA.away/pg_wal" "$PGDATA"; mv "$PGDATA.away/pg_control" "$PGDATA/global"; rmdir "$PGDATA.away"'
+from tests.core.postgres.diverging import HIDE, KILLED, ROWS, SHOW, _flushed, damage, diverge, row_counts
 
 
 def ignore_event(event: str, node: str) -> None:
@@ -66,33 +61,6 @@ def rejoin_all(cluster: Cluster) -> None:
             rejoin.rejoin(cluster, node.name, ignore_event)
     OPEN_LOSSES.remove(cluster.project)
     support.await_health(cluster)
-
-
-def diverge(cluster: Cluster, *, rows: int = ROWS, wal_mb: int = 0) -> tuple[str, str]:
-    """Cut replication, commit rows on the primary only, and kill it; return the primary and the standby."""
-    old, standby = support.primary_of(cluster), support.standby_of(cluster)
-    support.sql(cluster, old, "DROP TABLE IF EXISTS paid")
-    support.sql(cluster, old, "CREATE TABLE paid (id int, body text)")
-    nodes.await_replay(support.streaming(cluster), *_flushed(cluster, old))
-    support.cut_stream(cluster, standby)
-    support.sql(cluster, old, f"INSERT INTO paid SELECT generate_series(1, {rows})")
-    for _ in range(wal_mb):
-        support.sql(cluster, old, "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1048576))")
-    support.sql(cluster, old, "INSERT INTO paid VALUES (0)")
-    cluster.runtime.kill(old)
-    return old, standby
-
-
-def _flushed(cluster: Cluster, name: str) -> tuple[Lsn, Sequence[Reachable]]:
-    from haop.clients.postgres import replication
-    from haop.clients.postgres.connection import connected
-
-    with connected(cluster.runtime.endpoint(name), cluster.accounts.admin) as connection:
-        return replication.flush_lsn(connection), cluster.engine.observe().standbys
-
-
-def row_counts(cluster: Cluster, node: str) -> tuple[object, ...]:
-    return support.sql(cluster, node, "SELECT count(*), count(DISTINCT id) FROM paid")[0]
 
 
 def restore_command(cluster: Cluster, node: str) -> object:
@@ -233,16 +201,6 @@ def test_disabled_salvage_loses_rows_and_refuses_unconfirmed_standby(
     assert [(loss.node, loss.end > loss.begin) for loss in losses.read(shop.project)] == [(old, True)]
 
 
-def damage(cluster: Cluster, node: str, timeline: int, at: Lsn) -> None:
-    """Overwrite bytes of the dead node's WAL at an LSN."""
-    name = f"{timeline:08X}{at.position >> 32:08X}{(at.position & 0xFFFFFFFF) >> 24:08X}"
-    support.run_shell_on_node(
-        cluster,
-        node,
-        f'printf haop-test-damage | dd of="$PGDATA/pg_wal/{name}" bs=1 seek={at.position % 2**24} conv=notrunc',
-    )
-
-
 @pytest.mark.parametrize(("where", "durability"), [("in a page", "sync"), ("at the head of a page", "async")])
 def test_damaged_wal_is_reported_as_missing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch, where: str, durability: str, haop: Haop
@@ -347,23 +305,6 @@ def test_hung_wal_receiver_does_not_block_salvage(folder: Path) -> None:
             done = failover.execute(cluster, None, ignore_event)
             assert done.salvaged[0].complete, done.salvaged[0].summary
             assert row_counts(cluster, "db2") == (ROWS, ROWS)
-
-
-KILLED = """
-import os, signal, sys
-from pathlib import Path
-from haop.core.engines.streaming.engine import StreamingEngine
-from haop.core.operations import failover
-from haop.core.cluster import Cluster
-from haop.core.project import load, losses
-from haop.system.waiting import wait_until
-
-def die(*_, **__):
-    os.kill(os.getpid(), signal.SIGKILL)
-
-StreamingEngine.promote = die
-failover.execute(Cluster.of(load(Path(sys.argv[1]))), None, print)
-"""
 
 
 def test_a_failover_that_was_killed_after_salvage_is_completed_by_the_next(shop: Cluster) -> None:

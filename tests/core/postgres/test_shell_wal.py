@@ -11,7 +11,7 @@ import pytest
 from haop.clients.postgres.wal import Wal, WalLayout
 from haop.model.lsn import Lsn
 from tests import support
-from tests.core.postgres.test_wal import PAGE, SEGMENT, Server, reader
+from tests.core.postgres.wal_server import PAGE, SEGMENT, Server, reader
 from tests.shell import BACKUP, NODE, call
 
 

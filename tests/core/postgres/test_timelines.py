@@ -14,7 +14,7 @@ from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
-from tests.core.postgres.test_salvage import HIDE, SHOW
+from tests.core.postgres.diverging import HIDE, SHOW
 
 ROWS = 3000
 

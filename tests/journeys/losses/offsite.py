@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from tests.backup import store as s3
-from tests.backup.test_sftp import new_key
+from tests.backup.sftp import new_key
 from tests.journeys import stores
 from tests.journeys.losses.line import Line
 from tests.journeys.owner import Shell

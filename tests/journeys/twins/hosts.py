@@ -14,7 +14,7 @@ from pathlib import Path
 from haop.clients.docker import compose
 from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
-from tests.core.compose import test_current_engine as current
+from tests.core.compose import current_engine as current
 from tests.core.compose.stacks import build_test_image, docker, try_docker
 from tests.core.hosts import lab
 

@@ -6,7 +6,10 @@ import time
 from contextlib import contextmanager
 from datetime import datetime
 
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.system.waiting import wait_until
+from tests.backup.store import BUCKET, KEY, KEY_ID
 from tests.steps.protect.stack import HAOP
 
 
@@ -88,3 +91,12 @@ def assert_proved(haop, name, report):
     assert [(each["answer"], each["proved_at"]) for each in found] == [expected] * 4, found
     (line,) = (each for each in haop("metrics").splitlines() if each.startswith("haop_offsite_proved_timestamp"))
     assert abs(float(line.split()[-1]) - at.timestamp()) < 1
+
+
+def with_store(cluster, store, haop, more=""):
+    config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
+    table = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n{more}'
+    config.write_text(f"{config.read_text()}\n{table}\n")
+    env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
+    assert haop("-C", str(cluster.project.root), "up", "--yes").code == 3  # the backups share the disk
+    return Cluster.of(load(cluster.project.root))

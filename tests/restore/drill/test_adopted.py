@@ -5,7 +5,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.backup.files.application import add_application, uploads, write
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.monitoring.receiver import Receiver
 from tests.restore.drill.support import assert_proved
 from tests.restore.machine.machines import remove

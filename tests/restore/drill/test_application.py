@@ -11,7 +11,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.backup.files.application import add_application, fill, uploads, write
 from tests.backup.store import BUCKET, KEY, KEY_ID, READ_ONLY_KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.restore.drill import support
 from tests.steps.protect.stack import plain
 from tests.support import replaced_text

@@ -9,9 +9,7 @@ import pytest
 
 from haop.backup.store import recovery_file
 from haop.backup.store.last_drill import LastDrill
-from haop.core.cluster import Cluster
 from haop.core.operations import status
-from haop.core.project import load
 from haop.restore.checks import room
 from haop.restore.drill import database, history, run
 from haop.restore.drill import store as drill_store
@@ -21,10 +19,12 @@ from haop.restore.drill.scratch import Halted
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import in_background, wait_until
 from tests import support as clusters
-from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.offsite import store_path, sync_offsite
+from tests.backup.store import Store
 from tests.backup.support import archived, take_backup, write
-from tests.backup.test_offsite import docker_bridge, store_path, sync_offsite
+from tests.bridge import docker_bridge
 from tests.restore.drill import support
+from tests.restore.drill.support import with_store
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -33,15 +33,6 @@ pytestmark = pytest.mark.timeout(900)
 def store(runtime):
     with Store("127.0.0.1" if runtime == "local" else docker_bridge()).running() as made:
         yield made
-
-
-def with_store(cluster, store, haop, more=""):
-    config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
-    table = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n{more}'
-    config.write_text(f"{config.read_text()}\n{table}\n")
-    env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
-    assert haop("-C", str(cluster.project.root), "up", "--yes").code == 3  # the backups share the disk
-    return Cluster.of(load(cluster.project.root))
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.steps.protect.stack import Stack, plain
 
 URL = f"s3://{BUCKET}/shop"

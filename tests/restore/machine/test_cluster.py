@@ -15,9 +15,9 @@ from haop.core.operations import up
 from haop.core.project import env_file, load, load_folder, toml_text
 from haop.errors import HaopError
 from tests import support
+from tests.backup.offsite import sync_offsite
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import archived, cleaned_up, rows, take_backup, write
-from tests.backup.test_offsite import sync_offsite
 
 pytestmark = pytest.mark.timeout(600)
 URL, SECRETS = f"s3://{BUCKET}/shop", {"OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY, "OFFSITE_PASSWORD": "to open it"}

@@ -13,8 +13,8 @@ import pytest
 from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import search
 from haop.restore.rows.chosen.restore import planning
+from tests.backup.recipes import Operator
 from tests.backup.support import take_backup
-from tests.backup.test_documented_commands import Operator
 from tests.conftest import NEWEST
 from tests.support import Quiet
 

@@ -14,7 +14,7 @@ from tests import support
 from tests.conftest import require_image
 from tests.core.compose.stacks import docker, loaded, try_docker
 from tests.failure_points import interrupt
-from tests.steps.adoption.test_adopt import PASSWORD, await_server, cluster_removed_afterwards, psql, state
+from tests.steps.adoption.old_container import PASSWORD, await_server, cluster_removed_afterwards, psql, state
 
 CONTENTS = (
     "SET password_encryption = md5",

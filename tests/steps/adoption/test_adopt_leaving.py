@@ -12,8 +12,8 @@ from tests.conftest import require_image
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker, try_docker
 from tests.failure_points import fail
-from tests.steps.adoption.test_adopt_failed_steps import RUNS, Shop
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, copy, succeed
+from tests.steps.adoption.failed_steps import RUNS, Shop
+from tests.steps.adoption.shop import ROWS, SHOP, copy, succeed
 
 READER = """\
   reader: {image: "postgres:17", entrypoint: [sleep, infinity], init: true, volumes: ["./pg:/data:ro"]}

@@ -18,7 +18,7 @@ from tests import support
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker, try_docker
 from tests.guard.conftest import await_healthy, await_watching
-from tests.steps.adoption.test_adopt_routines import (
+from tests.steps.adoption.shop import (
     ROWS,
     SHOP,
     await_put_back,

@@ -3,7 +3,7 @@
 from tests import support
 from tests.core.compose.application import Stack
 from tests.guard.conftest import await_healthy, await_watching
-from tests.steps.adoption.test_adopt_routines import ROWS, fail_over, succeed
+from tests.steps.adoption.shop import ROWS, fail_over, succeed
 
 POSTGRES = ("POSTGRES_USER: postgres, POSTGRES_PASSWORD: first", "PGUSER: postgres, PGPASSWORD: first")
 CONTENTS = "SELECT datname FROM pg_database UNION ALL SELECT rolname FROM pg_roles ORDER BY 1"

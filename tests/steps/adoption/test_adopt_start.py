@@ -1,21 +1,10 @@
 """However a stack is started, and whatever git removes of haop's files, `haop adopt` brings its database back."""
 
 import json
-import subprocess
 
 from tests.core.compose.application import Stack
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, findings, succeed
-
-
-def git(folder, *words):
-    argv = ("git", "-c", "user.name=test", "-c", "user.email=test@example.com", *words)
-    return subprocess.run(argv, cwd=folder, check=True, capture_output=True, text=True).stdout
-
-
-def commit(folder, branch):
-    git(folder, "checkout", "-b", branch)
-    git(folder, "add", "--all")
-    git(folder, "commit", "--message", branch)
+from tests.steps.adoption.git import commit, git
+from tests.steps.adoption.shop import ROWS, SHOP, findings, succeed
 
 
 def assert_restored(haop, stack):

@@ -10,10 +10,10 @@ import psycopg
 import pytest
 
 from tests import support
-from tests.cli.test_readme import ROOT, commands_in, environment_with, printed_by, run_all
+from tests.cli.pages import ROOT, commands_in, environment_with, printed_by, run_all
 from tests.conftest import Haop
 from tests.core.compose.stacks import docker, try_docker
-from tests.steps.adoption.test_adopt import (
+from tests.steps.adoption.old_container import (
     PASSWORD,
     ROWS,
     as_application,

@@ -1,72 +1,22 @@
 """An owner goes on editing the adopted service, and using ALTER SYSTEM. All tests share one stack."""
 
-import json
 import re
-import shlex
-import subprocess
-import sys
 import tomllib
 
 import pytest
 
 from haop.steps.drift.records import BASELINE
 from haop.system.waiting import wait_until
-from tests import support, terminal
+from tests import support
 from tests.conftest import require_compose
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
 from tests.failure_points import interrupt
 from tests.monitoring.receiver import Receiver
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, fail_over
+from tests.steps.adoption.shop import ROWS, SHOP, fail_over
+from tests.steps.drift.shop import Shop
 
-NOTES = {"service-edited", "image-changed", "settings-altered", "service-off-network"}
 COMMAND = "command: postgres -c work_mem=8MB -c fsync=off"
-
-
-class Shop:
-    def __init__(self, stack, receiver):
-        self.stack, self.receiver = stack, receiver
-
-    def haop(self, arguments, **options):
-        return terminal.run(f"{sys.executable} -m haop {arguments}", self.stack.folder, **options)
-
-    def attempt(self, arguments):
-        argv = (sys.executable, "-m", "haop", *shlex.split(arguments))
-        options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
-        return subprocess.run(argv, cwd=self.stack.folder, check=False, **options)
-
-    def script(self, arguments, code=0):
-        """Run haop without a terminal."""
-        done = self.attempt(arguments)
-        assert done.returncode == code, done.stderr + done.stdout
-        return " ".join(f"{done.stderr} {done.stdout}".split())
-
-    def notes(self):
-        done = self.attempt("status --json")
-        assert done.returncode == 0, done.stderr + done.stdout
-        found = json.loads(done.stdout)["findings"]
-        return {each["code"]: each["message"] for each in found if each["code"] in NOTES}
-
-    def add(self, *lines):
-        self.stack.edit("    restart: always\n", "".join(f"    {line}\n" for line in ("restart: always", *lines)))
-
-    def deploy(self):
-        self.stack.compose("up", "--detach", "--wait")
-        self.stack.await_sql("SELECT 1")
-
-    def of_nodes(self, template):
-        names = (f"{self.stack.name}-ha-{node}-1" for node in ("db1", "db2"))
-        return {*docker("inspect", "--format", template, *names).splitlines()}
-
-    def await_message(self, words):
-        def titles():
-            return [title for title in self.receiver.titles() if words in title]
-
-        return wait_until(titles, deadline=120, pause=0.5, waiting_for=f"a message with {words}")
-
-    @property
-    def toml(self):
-        return self.stack.project / "haop.toml"
 
 
 @pytest.fixture(scope="module")

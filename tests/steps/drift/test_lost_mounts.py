@@ -8,9 +8,10 @@ from tests import support
 from tests.conftest import require_compose
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
+from tests.guard.conftest import await_primary, await_watching
 from tests.hints import follow_hints
-from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, await_primary, await_watching
-from tests.steps.drift.test_adopted_service import Shop
+from tests.steps.adoption.shop import ROWS, SHOP
+from tests.steps.drift.shop import Shop
 
 CARRY = "haop up --carry-edits --yes"
 LIBRARIES = "/usr/lib/postgresql/18/lib"

@@ -27,15 +27,10 @@ from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import promotion_plan
 from haop.steps.follow.application import coverage, running_services
 from haop.steps.follow.project_files import parse_spec
+from tests.steps.file_sync.sample_config import CONFIG
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 
-CONFIG = """
-cluster = { name = "shop-ha", postgres = 17, runtime = "compose" }
-database = { name = "shop", owner = "shop" }
-nodes = [{ name = "db1", port = 5432 }, { name = "db2", port = 5433 }]
-backup = { repository = "FOLDER/backups" }
-"""
 COMPOSE = """
 services:
   db: {image: "postgres:17", volumes: ["./data/postgres:/var/lib/postgresql/data", "dumps:/dumps"]}

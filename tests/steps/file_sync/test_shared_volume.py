@@ -15,7 +15,7 @@ from haop.steps.file_sync import container_mounts, recording, survey
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow.project_files import parse_spec
 from tests.steps.file_sync.folders import MARKS, Folders, contents, write
-from tests.steps.file_sync.test_mounts import CONFIG
+from tests.steps.file_sync.sample_config import CONFIG
 
 pytestmark = MARKS
 

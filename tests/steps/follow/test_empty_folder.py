@@ -23,6 +23,7 @@ from tests.core.compose import stacks
 from tests.journeys.owner import Shell
 from tests.steps.file_sync.folders import rights
 from tests.steps.follow.pair import ssh_to_here
+from tests.steps.follow.removal import remove_all
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -68,11 +69,6 @@ def machines():
             remove_all(name, "volume ls --quiet", "volume rm")
             for image in stacks.docker("images", "--format={{.Repository}}", f"*{name}-web").split():
                 stacks.docker("rmi", "--no-prune", image)
-
-
-def remove_all(name, listing, removal):
-    if found := stacks.docker(*listing.split(), f"--filter=name={name}").split():
-        stacks.docker(*removal.split(), *found)
 
 
 def copied(machine):

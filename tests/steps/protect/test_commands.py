@@ -14,7 +14,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.cli.test_watch import Terminal
+from tests.cli.watching import Terminal
 from tests.steps.protect.stack import DATA, plain
 
 pytestmark = pytest.mark.timeout(900)

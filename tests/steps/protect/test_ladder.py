@@ -9,7 +9,7 @@ from haop.steps.adoption import verification
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.steps.protect.stack import HAOP, plain, protected
 
 pytestmark = pytest.mark.timeout(1800)

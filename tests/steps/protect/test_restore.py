@@ -13,7 +13,7 @@ from haop.steps.protect import swap
 from haop.steps.protect.records import SWAP
 from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
+from tests.bridge import docker_bridge
 from tests.steps.protect.stack import DATA, protected
 
 pytestmark = pytest.mark.timeout(900)

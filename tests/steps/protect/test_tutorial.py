@@ -9,8 +9,8 @@ import pytest
 
 from tests import terminal
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.test_offsite import docker_bridge
-from tests.cli.test_readme import ROOT, containers_of, environment_with
+from tests.bridge import docker_bridge
+from tests.cli.pages import ROOT, containers_of, environment_with
 from tests.conftest import require_compose
 from tests.steps.protect.stack import Stack
 

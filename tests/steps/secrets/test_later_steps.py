@@ -8,7 +8,7 @@ from tests import support
 from tests.core.hosts.support import move_target
 from tests.journeys.owner import Shell
 from tests.steps.follow.pair import ssh_to_here
-from tests.steps.follow.test_empty_folder import remove_all
+from tests.steps.follow.removal import remove_all
 from tests.steps.protect.stack import plain
 from tests.steps.secrets.built import add_built_application, exposed, removing_image
 

@@ -5,13 +5,9 @@ from pathlib import Path
 
 from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRecord
 from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
-from haop.model.config.container import ContainerSpec
-from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.steps.protect import conversion
+from tests.unit.samples.protected import CLUSTER, CONTAINER
 
-NODES = (NodeSpec("db1", 5432, "data"), NodeSpec("db2", 5433))
-CLUSTER = ClusterSpec(name="shop", postgres=17, runtime="compose", database="a", owner="a", nodes=NODES, parameters={})
-CONTAINER = replace(CLUSTER, runtime="container", nodes=(), container=ContainerSpec(name="db"))
 RECORD = AdoptionRecord(
     container="db",
     id="1",

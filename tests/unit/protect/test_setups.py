@@ -15,7 +15,7 @@ from haop.model.config.container import ContainerSpec
 from haop.model.service import Endpoint
 from haop.steps.protect import client, plan
 from haop.steps.protect.runtime import ContainerRuntime
-from tests.unit.test_adoption import OLD
+from tests.unit.samples.old_container import OLD
 
 TASK = {"com.docker.swarm.task.id": "mssxlr2fczs05hec5deojbgg4", "com.docker.swarm.service.name": "shop_db"}
 

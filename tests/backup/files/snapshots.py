@@ -1,0 +1,24 @@
+"""Configures, lists and restores snapshots with the command line."""
+
+import re
+from pathlib import Path
+
+from haop.core.project import toml_text
+
+
+def restored(stack, path, *target):
+    """Restore a path, and return where haop says that it is."""
+    where = re.search(r"(?m)^restored .* as (.*)", stack.haop("restore", "--path", path, *target or ["--latest"]))[1]
+    if in_volume := re.fullmatch(r"(?:(.*) in )?the volume (\S+)", where):
+        return stack.volume(in_volume[2]) / (in_volume[1] or "")
+    return Path(where)
+
+
+def configure(stack, code=0, **keys):
+    config = stack.project / "haop.toml"
+    config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
+    stack.haop("up", "--yes", code=code)
+
+
+def snapshots(stack):
+    return {each.name for each in stack.repository.glob("haop-files/snapshots/*") if "tmp" not in each.name}

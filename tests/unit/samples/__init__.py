@@ -1,0 +1,1 @@
+"""Made-up values that several modules of tests share."""
