@@ -24,6 +24,7 @@ from haop.errors import DeadlineExceeded, HaopError
 from haop.model.config.endpoint import PRIMARY_NAME
 from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.service import Service
 from haop.model.text import one_line, shortened
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
@@ -112,8 +113,7 @@ def rehearse(cluster: Cluster, record: AdoptionRecord, client: ClientContainer) 
     spec, runtime, secrets = cluster.project.spec, cluster.runtime, cluster.secrets
     node, services = spec.nodes[1].name, cluster.services()
     containers = runtime.containers(node)
-    containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
-    with alongside(lambda: runtime.start(services[node]), client.get):  # first, because initdb takes longest
+    with alongside(lambda: _start_throwaway_node(cluster, services[node]), client.get):  # initdb takes longest
         running.provide_service(cluster)
         if record.override:
             host = endpoint = _trial_endpoint_name(spec)
@@ -123,6 +123,18 @@ def rehearse(cluster: Cluster, record: AdoptionRecord, client: ClientContainer) 
             host, endpoint = PRIMARY_NAME, containers.id(_ENDPOINT)
     psql_client, login = client.get(), Login(user=secrets.monitor_user, password=secrets.monitor_password)
     _await_answer(cluster, node, endpoint, lambda: psql_client.ask(host, login, _WRITE))
+
+
+def _start_throwaway_node(cluster: Cluster, node: Service) -> None:
+    """Mark the node's container and start it; again if the start has replaced it, as when its port is taken."""
+    containers = cluster.runtime.containers(node.name)
+    while True:
+        marked = containers.id(node.name)
+        containers.files.put(node.name, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
+        cluster.runtime.start(node)
+        if containers.exists(node.name) and containers.id(node.name) == marked:
+            return
+        cluster.runtime.stop(node.name)
 
 
 def remove_rehearsal(cluster: Cluster, record: AdoptionRecord) -> None:

@@ -1,5 +1,7 @@
 """An adoption that would change what the application sees is refused or undone."""
 
+import socket
+
 from haop.steps.adoption import rules, verification
 from haop.system.waiting import wait_until
 from tests.core.compose.application import Stack
@@ -41,7 +43,13 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
             others.append(wait_until(reaches_endpoint, deadline=30, waiting_for="the endpoint to listen"))
             verify(*arguments)
 
+        def rehearse_with_taken_port(cluster, *arguments):  # that is no reason for a refusal
+            with socket.create_server(("127.0.0.1", cluster.project.spec.nodes[1].port)):
+                rehearse(cluster, *arguments)
+
+        rehearse = verification.rehearse
         with monkeypatch.context() as patch:
+            patch.setattr(verification, "rehearse", rehearse_with_taken_port)
             patch.setattr(rules, "carried_settings", lambda *given, **named: ({}, carried(*given, **named)[1]))
             patch.setattr(verification, "verify", verify_after_another_client)
             undone = stack.adopt(haop)
