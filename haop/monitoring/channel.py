@@ -12,7 +12,7 @@ from haop.guard import process
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.monitoring import delivery, messages, stored
-from haop.monitoring.config import addresses_digest, service_name
+from haop.monitoring.config import addresses_digest, sends_from_container, service_name
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import DRILL_ACTION
 from haop.system.clock import SYSTEM_CLOCK
@@ -37,10 +37,10 @@ def require_configured(cluster: Cluster) -> None:
         BadConfiguration: `.env` has no address, or the guard would need Apprise.
         Refused: `haop.toml` has neither table.
     """
-    urls, is_in_container = delivery.addresses(cluster.secrets.values), service_name(cluster.project.spec)
-    if not (cluster.project.spec.notify or is_in_container):
+    urls, spec = delivery.addresses(cluster.secrets.values), cluster.project.spec
+    if not (spec.notify or service_name(spec)):
         raise Refused("this cluster sends no notifications", hint=Hint("add [notify] to haop.toml, then haop up", "up"))
-    if not is_in_container:
+    if not sends_from_container(spec):
         delivery.recipients(urls)
 
 

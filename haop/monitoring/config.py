@@ -140,6 +140,11 @@ def service_name(spec: ClusterSpec) -> str | None:
     return next(iter(notifiers(spec)), None)
 
 
+def sends_from_container(spec: ClusterSpec) -> bool:
+    """Whether the messages come from haop's image, which has Apprise: from a notifier, or from the guard."""
+    return bool(service_name(spec)) or spec.guard_is_service
+
+
 def notifiers(spec: ClusterSpec) -> list[str]:
     """Return the names of the notifier's container and, over several hosts, of its standbys."""
     return [name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)]
