@@ -3,6 +3,7 @@
 import re
 import shutil
 from contextlib import contextmanager
+from functools import cache
 
 import pytest
 
@@ -80,6 +81,7 @@ def two_hosts(more_images=(), source=checkout.ROOT):
         yield forge
 
 
+@cache
 def build_gitea():
     if not shutil.which("micromamba"):
         pytest.skip("Gitea comes from conda-forge, and micromamba is not installed")

@@ -1,5 +1,7 @@
 """The images that a test host needs."""
 
+from functools import cache
+
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped
 from tests.applications.installation import HERE
@@ -8,6 +10,7 @@ from tests.core.compose.stacks import docker
 IMAGE = "postgres:18"
 
 
+@cache
 def images():
     """A test host reaches no mirror, so it gets the images that Compose would build."""
     own, endpoint = guard.image(), shipped("compose") / "endpoint"

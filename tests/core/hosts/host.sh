@@ -16,8 +16,10 @@ ip link set eth0 address "$(printf '02:00:00:00:00:%02x' "${address##*.}")"
 ip addr add "$address/24" dev eth0
 ip link set eth0 up
 
-/usr/sbin/sshd -f /dev/null -h "$folder/../host_key" -o PidFile=/run/sshd.pid -o StrictModes=no -o UsePAM=no \
-    -o AuthorizedKeysFile="$folder/../id.pub" -o PermitRootLogin=prohibit-password -o PasswordAuthentication=no
+# The default key exchange takes ten times the CPU.
+/usr/sbin/sshd -f /dev/null -h "${folder%/*}/host_key" -o PidFile=/run/sshd.pid -o StrictModes=no -o UsePAM=no \
+    -o KexAlgorithms=curve25519-sha256 \
+    -o AuthorizedKeysFile="${folder%/*}/id.pub" -o PermitRootLogin=prohibit-password -o PasswordAuthentication=no
 # By default containers use the host's network.
 if [ "$#" = 0 ]; then set -- dockerd --bridge none --iptables=false --ip6tables=false --storage-driver overlay2; fi
 exec "$@" --data-root "$folder/docker" --exec-root /run/docker --pidfile /run/docker.pid -H unix:///run/docker.sock

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from haop.system.programs import run
 from haop.system.waiting import wait_until
+from tests.core.hosts import layers
 
 _HERE = Path(__file__).parent
 _SSH = Path("/etc/ssh/ssh_config.d")
@@ -205,11 +206,14 @@ def _new_folder() -> Path:
 
 
 def _disk_with(images: Sequence[str], host: Host, dockerd: Sequence[str]) -> Path:
-    """The disk of a host that has these images. A process loads them once, which takes half a minute."""
-    identities = run(("docker", "image", "inspect", "--format", "{{.Id}}", *images)).stdout
-    if (key := (*images, identities, *dockerd)) not in _DISKS:
-        host.start()
-        host.load(images)
+    """The disk of a host that has only these images. A process makes it once."""
+    wanted = layers.identities(images)
+    if (key := (*images, *wanted.values(), *dockerd)) not in _DISKS:
+        if not dockerd or "overlay2" in dockerd:
+            _link_images(wanted, host)
+        else:  # the containerd store and Podman have other formats
+            host.start()
+            host.load(images)
         host.power_off()
         _DISKS[key] = _new_folder()
         atexit.register(shutil.rmtree, _DISKS[key], ignore_errors=True)
@@ -217,17 +221,36 @@ def _disk_with(images: Sequence[str], host: Host, dockerd: Sequence[str]) -> Pat
     return _DISKS[key]
 
 
+def _link_images(images: dict[str, str], host: Host) -> None:
+    with layers.locked():
+        if missing := layers.missing(images):
+            _store_images(missing)
+        layers.link_into(host.folder)
+    others = layers.keep_only(images, host.folder)
+    host.start()
+    if others:
+        run(("docker", "-H", host.engine, "rmi", *others), timeout=300)
+
+
+def _store_images(images: Sequence[str]) -> None:
+    with empty_hosts(1, ()) as (keeper,):
+        layers.STORE.mkdir(exist_ok=True)
+        keeper.folder.symlink_to(layers.STORE)
+        keeper.start()
+        keeper.load(images)
+
+
 def copy_disk(disk: Path, folder: Path) -> None:
     """Give a host that is off the files of another one. Image layers never change, so they are hard-linked."""
-    layers = [disk / path for path in _LAYERS if (disk / path).exists()]
+    linked = [disk / path for path in _LAYERS if (disk / path).exists()]
     folder.mkdir()
-    for source in (disk, *sorted({parent for path in layers for parent in path.parents if disk in parent.parents})):
+    for source in (disk, *sorted({parent for path in linked for parent in path.parents if disk in parent.parents})):
         target = folder / source.relative_to(disk)
         target.mkdir(exist_ok=True)
         for path in source.iterdir():
-            if path in layers:
+            if path in linked:
                 run(("cp", "--archive", "--link", str(path), str(target)), timeout=300)
-            elif not any(path in layer.parents for layer in layers):
+            elif not any(path in layer.parents for layer in linked):
                 run(("cp", "--archive", str(path), str(target)), timeout=300)
 
 
