@@ -45,6 +45,16 @@ jobs:
           .venv/bin/python -m build --wheel --outdir dist
           .venv/bin/python -m build --outdir dist haop-django
 
+  docker:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: .ci/in-debian .ci/run
+
   upstream:
     strategy:
       fail-fast: false

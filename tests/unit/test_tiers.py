@@ -13,7 +13,7 @@ from subprocess import PIPE
 import pytest
 
 from tests import checkout
-from tests.tiers import leftovers
+from tests.tiers import durations, leftovers, pieces
 
 SUITE = """
 import pathlib, pytest
@@ -72,6 +72,15 @@ def test_only_what_a_dead_run_has_left_is_removed(tmp_path):
         leftovers.remove_all([tmp_path])
         assert [folder.exists() for folder in folders] == [False, True]
         assert (servers[0].wait(), servers[1].poll()) == (-signal.SIGKILL, None)
+
+
+def test_pieces_of_a_week_have_each_module_once_and_take_equally_long():
+    week, seconds = [pieces.modules_of(day) for day in range(1, 8)], durations.load()
+    listed = checkout.ROOT.glob("tests/**/test_*.py")
+    modules = {str(path.relative_to(checkout.ROOT)) for path in listed if "tests/unit/" not in str(path)}
+    assert sorted(module for piece in week for module in piece) == sorted(modules)
+    sums = [sum(seconds.get(module, 0) for module in piece) for piece in week]
+    assert max(sums) < 1.1 * min(sums)
 
 
 def test_no_module_imports_from_a_module_of_tests():
