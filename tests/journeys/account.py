@@ -46,6 +46,13 @@ class Account(Shell):
         shutil.copytree(source, self.file(path), symlinks=True, dirs_exist_ok=True, ignore=lambda *_: without)
         self.own(path)
 
+    def write_files(self, texts):
+        """Write files by their paths. Only the Compose file is for other users to read."""
+        for path, text in texts.items():
+            self.file(path).write_text(text)
+            self.file(path).chmod(0o644 if path == "docker-compose.yml" else 0o600)
+            self.own(path)
+
     def own(self, path):
         Shell(None, "/").run("chown", "--recursive", f"{self.uid}:{self.uid}", str(self.file(path)))
 

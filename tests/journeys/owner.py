@@ -8,7 +8,7 @@ import sys
 import time
 from contextlib import contextmanager
 
-from haop.system.waiting import wait_until
+from tests.polling import poll
 
 DOCKERD = ("dockerd", "--storage-driver", "overlay2")  # with bridges, unlike that of a host of Patroni
 
@@ -65,7 +65,7 @@ class Shell:
             return next((each for each in seen if each.get("code") == code), None) if code else (not seen and status)
 
         try:
-            return wait_until(found, deadline=seconds, pause=0.5, waiting_for=code or "health")
+            return poll(found, deadline=seconds, waiting_for=code or "health")
         finally:
             print(f"{self.folder}: waited for {code}: {seen}", flush=True)
 

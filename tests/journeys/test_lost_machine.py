@@ -4,6 +4,7 @@ import re
 import shlex
 import time
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -15,12 +16,14 @@ from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.images import images
-from tests.journeys.lost_machine import LOSS_SECONDS, put
+from tests.journeys.offsite_service import LOOK_FOR_WRITERS
 from tests.journeys.site import COMPOSE_FILE, sql
 from tests.monitoring.receiver import Receiver
+from tests.polling import poll
 
 pytestmark = pytest.mark.timeout(2400)
 
+LOSS_SECONDS = 90
 CLUSTER = "news-ha"
 CONFIG, ENV, RECOVERY_FILE = f"{CLUSTER}/haop.toml", f"{CLUSTER}/.env", f"{CLUSTER}-recovery.env"
 FIRST_PASSWORD, SECOND_PASSWORD, MONITOR_PASSWORD = "of-the-database", "the-second-one", "the-second-one-of-the-monitor"
@@ -44,7 +47,7 @@ def test_recovery_file_brings_the_application_back(folder):
         restore += ["--backup", str(new.home / "archive"), "--yes"]
         refuse_a_wrong_password(new, kept, restore, store)
         before = store.objects()
-        put(new, kept)
+        new.write_files(kept)
         done = new.transcript(*restore)
         assert "docker compose up" in done.stdout + done.stderr
         assert_application_is_back(new, ages)
@@ -78,7 +81,7 @@ def install(shell):
     text = (HERE / "miniflux" / "stack" / COMPOSE_FILE).read_text()
     text = text.replace("127.0.0.1::8080", "8080:8080").replace(FIRST_PASSWORD, "${DB_PASSWORD}")
     text = text.replace("    image:", "    restart: unless-stopped\n    image:")
-    put(shell, files := {COMPOSE_FILE: text, ".env": f"DB_PASSWORD={FIRST_PASSWORD}\n"})
+    shell.write_files(files := {COMPOSE_FILE: text, ".env": f"DB_PASSWORD={FIRST_PASSWORD}\n"})
     start_application(shell)
     return files
 
@@ -134,7 +137,7 @@ def copied_backup(shell):
 def write_until_the_power_fails(shell):
     """Return the age of each acknowledged write at the power cut, in seconds."""
     shell.run("docker", "compose", "restart", "app")  # its pool has connections from before the database's restart
-    client, times, end = start_application(shell), {}, time.monotonic() + 1.5 * LOSS_SECONDS
+    client, times, end = start_application(shell), {}, time.monotonic() + LOSS_SECONDS + 10
     while time.monotonic() < end:
         client.write(text := f"Before the power cut {len(times)}")
         times[text] = time.monotonic()
@@ -149,7 +152,7 @@ def refuse_a_wrong_password(shell, kept, restore, store):
         files = {path for path in shell.file(shell.home).rglob("*") if "__pycache__" not in path.parts}
         return files, store.objects(), shell.run("docker", "ps", "--all"), shell.run("docker", "volume", "ls")
 
-    put(shell, kept)
+    shell.write_files(kept)
     shell.edit(RECOVERY_FILE, r"^OFFSITE_PASSWORD=.*", "OFFSITE_PASSWORD=not-the-password")
     before = everything()
     assert re.search(r"error: .*OFFSITE_PASSWORD", shell.transcript(*restore, code=2).stderr)
@@ -186,7 +189,12 @@ def return_the_old_machine(old, new):
     old.host.start()
     start_application(old).write("A stray write")
     for shell in (old, new):
-        shell.await_finding("offsite-second-writer", seconds=720)  # an idle service needs two looks, five minutes apart
+        poll(partial(has_second_writer, shell), deadline=300, waiting_for=f"the finding on {shell.host.name}")
+
+
+def has_second_writer(shell):
+    shell.attempt("docker", "exec", f"{CLUSTER}-offsite-1", "sh", "-c", LOOK_FOR_WRITERS)
+    return "offsite-second-writer" in {each["code"] for each in shell.status().get("findings", ())}
 
 
 def copy_a_backup(shell):

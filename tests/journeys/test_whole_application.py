@@ -1,7 +1,6 @@
 """Gitea loses its only machine, and one command brings back its files, version and database. No user is root."""
 
 import json
-import time
 from base64 import b64encode
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -17,7 +16,7 @@ from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.forge import CLUSTER, COMPOSE_FILE, Forge, build_gitea, sql
 from tests.journeys.images import images
-from tests.journeys.lost_machine import LOSS_SECONDS, put
+from tests.journeys.offsite_service import TWO_ROUNDS
 from tests.journeys.owner import Shell
 
 pytestmark = pytest.mark.timeout(2400)
@@ -30,10 +29,10 @@ MIGRATION = "ALTER TABLE attachment ADD CHECK (current_setting('application_name
 
 
 def test_protected_stack_returns_with_the_image_of_its_digest(folder):
+    """The tag has moved twice since the target. `test_ladder.py` restores the latest state of a protected stack."""
     require_engine()  # for its registry
-    with three_hosts() as (forge, third), stores.seaweedfs(folder, third.host.gateway) as store:
-        first = forge.first
-        for shell in (*forge.shells, third):
+    with gitea_on(2) as (forge, (first, second)), stores.seaweedfs(folder, first.host.gateway) as store:
+        for shell in (first, second):
             serve_registry(shell.host, folder)
         first.edit(COMPOSE_FILE, "haop-test-gitea", PUBLISHED)
         old_image = publish(first, 1)
@@ -41,19 +40,16 @@ def test_protected_stack_returns_with_the_image_of_its_digest(folder):
         early = upload(forge, "Before the deployment")
         first.haop("restore-point", "before-deployment")
         new_image = publish(first, 2)
-        saved = deploy_and_back_up(forge)
+        deploy_and_back_up(forge)
         publish(first, 3)
         lose_the_first_host(forge)
 
-        for shell in (forge.second, third):
-            assert {old_image, new_image}.isdisjoint(shell.run("docker", "images", "-aq", "--no-trunc").split())
-        restore_the_latest_state(forge, recovery, saved)
-        restore_the_first_version(forge, third, recovery, early, "--to-name", "before-deployment")
+        assert {old_image, new_image}.isdisjoint(second.run("docker", "images", "-aq", "--no-trunc").split())
+        restore_the_first_version(forge, second, recovery, early, "--to-name", "before-deployment")
 
 
 def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
-    with three_hosts() as (forge, third), stores.sftp(folder, third.host.gateway) as store:
-        first = forge.first
+    with gitea_on(3) as (forge, (first, _, third)), stores.sftp(folder, first.host.gateway) as store:
         first.edit(COMPOSE_FILE, "image: haop-test-gitea", "build: image")
         first.run("mkdir", "image")
         build(first, 1)
@@ -69,16 +65,17 @@ def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
 
 
 @contextmanager
-def three_hosts():
-    """Yield Gitea's two hosts, and the user of a third one. Each host has only the base of the application's image."""
+def gitea_on(count):
+    """Yield Gitea on the first host, and each host's user. Each host has only the base of the application's image."""
     require_hosts()
-    with lab.hosts(3, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
-        forge, third = Forge(hosts), Account(hosts[2], "carla", 1002, "stacks/forge")
-        for shell in (*forge.shells, third):
+    with lab.hosts(count, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
+        forge = Forge(hosts)
+        shells = [*forge.shells, *(Account(host, "carla", 1002, "stacks/forge") for host in hosts[2:])]
+        for shell in shells:
             shell.create()
             shell.install()
         forge.install()
-        yield forge, third
+        yield forge, shells
 
 
 def serve_registry(host, folder):
@@ -98,7 +95,7 @@ def publish(shell, version):
 
 
 def build(shell, version):
-    put(shell, {"image/Dockerfile": DOCKERFILE.format(version)})
+    shell.write_files({"image/Dockerfile": DOCKERFILE.format(version)})
     shell.run("docker", "compose", "build", "app")
 
 
@@ -131,7 +128,8 @@ def deploy_and_back_up(forge):
 
 def lose_the_first_host(forge):
     upload(forge, "After the last snapshot")
-    time.sleep(LOSS_SECONDS)  # the store may lack younger commits
+    # `test_lost_machine.py` waits for the service's own minute.
+    forge.first.run("docker", "exec", f"{CLUSTER}-offsite-1", "timeout", "300", "sh", "-c", TWO_ROUNDS)
     forge.first.host.power_off()
 
 
@@ -142,7 +140,7 @@ def restore_the_latest_state(forge, recovery, saved):
 
 
 def restore_the_first_version(forge, shell, recovery, early, *target):
-    # The second host was lost at once, so its line in the store may lack the older WAL.
+    # A host that has restored the latest state was lost at once, so its line in the store may lack the older WAL.
     restore(shell, recovery, "--line", "original", *target)
     assert_works(forge, shell, version=1, listed=early, opening=early)
 
@@ -150,7 +148,7 @@ def restore_the_first_version(forge, shell, recovery, early, *target):
 def restore(shell, recovery, *target):
     """Run the one command on an empty host, and return its output."""
     assert ([*shell.file().iterdir()], shell.run("docker", "ps", "--all", "--quiet")) == ([], "")
-    put(shell, {RECOVERY_FILE: recovery})
+    shell.write_files({RECOVERY_FILE: recovery})
     done = shell.transcript("restore", "--from", RECOVERY_FILE, "--production", "--yes", *target)
     return " ".join((done.stderr + done.stdout).split())
 

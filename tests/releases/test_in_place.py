@@ -21,29 +21,20 @@ from tests.steps.follow.pair import Machine, ssh_to_here
 pytestmark = pytest.mark.timeout(1500)
 
 
-@pytest.mark.parametrize(
-    ("runtime", "guard", "commit"),
-    [
-        ("local", "process", FIFTH),
-        ("local", "process", LAST),
-        ("compose", "process", FIFTH),
-        ("compose", "process", LAST),
-        ("compose", "service", FIFTH),
-        ("compose", "service", LAST),
-    ],
-    indirect=["runtime"],
-)
-def test_cluster_fails_over_alerts_and_archives_before_and_after_up(runtime, guard, commit):
+@pytest.mark.runtimes("local", "compose")
+@pytest.mark.parametrize("commit", [FIFTH, LAST])
+def test_cluster_fails_over_alerts_and_archives_before_and_after_up(runtime, commit):
+    """The guard is a process, whose files pip replaces. In the next test it is a service, which has a copy of them."""
     address = docker_bridge_address() if runtime == "compose" else "127.0.0.1"
     with Receiver(address).running() as receiver, released(commit) as old, project_of(old, runtime) as project:
         config = project / "haop.toml"
         text = re.sub(r"(?m)^fsync = .*\n", "", config.read_text())  # it would raise an alert
-        config.write_text(text.replace("service = true", "service = false") if guard == "process" else text)
+        config.write_text(text.replace("service = true", "service = false"))
         append(config, "[notify]")
         append(project / ".env", f"NOTIFY_URLS={receiver.url}")
         start(old, project)
         await_watching(cluster := Cluster.of(load(project)))
-        assert cluster.project.spec.guard_is_service == (guard == "service")
+        assert not cluster.project.spec.guard_is_service
         support.sql(cluster, "db2", "SELECT pg_wal_replay_pause()")  # so that the failover needs a rare query
         write(old, project, 1, 10)
 
@@ -68,6 +59,7 @@ def test_pair_fails_over_and_hands_over_before_and_after_up(commit, folder):
         first, second = Machine(project), Machine(project.with_name(f"{project.name}-2"))
         first.python = second.python = old.python
         start(old, project)
+        assert first.cluster.project.spec.guard_is_service
         support.sql(first.cluster, "db1", "CREATE TABLE public.notes AS SELECT 'first' AS note")
         second.folder.mkdir()
         with cleaned_up_follower(second):

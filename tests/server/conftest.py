@@ -1,7 +1,8 @@
-"""Each test has a server of its own. The adoption is done once, and its disks are copied."""
+"""The adoption is done once, and its disks are copied for each server."""
 
 import shutil
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -45,8 +46,21 @@ def adopted() -> Iterator[Path]:
 
 
 @pytest.fixture
+def own_server(adopted: Path) -> Iterator[Owner]:
+    """The owner of an adopted stack, whose server has just been rebooted. Such tests come first in their module."""
+    with _booted(adopted) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
 def owner(adopted: Path) -> Iterator[Owner]:
-    """The owner of an adopted stack, whose server has just been rebooted."""
+    """The same, for tests that share the server. Each ends with `Owner.check`."""
+    with _booted(adopted) as made:
+        yield made
+
+
+@contextmanager
+def _booted(adopted: Path) -> Iterator[Owner]:
     with server_from(adopted / ROOT_DISK, adopted / BACKUP_DISK, adopted / "outside") as server:
         server.start()
         owner = Owner(server)

@@ -161,11 +161,11 @@ class Owner:
 
 def eventually(assertion: Callable[..., object], *arguments: object) -> object:
     """Try until the assertion holds; at the deadline raise its last failure."""
-    deadline = time.monotonic() + _RECOVERY_SECONDS
-    while time.monotonic() < deadline:
+    begun = time.monotonic()
+    while (waited := time.monotonic() - begun) < _RECOVERY_SECONDS:
         with suppress(AssertionError):
             return assertion(*arguments)
-        time.sleep(1)
+        time.sleep(min(1 + waited / 6, 4))  # an attempt may take a core from the recovery
     return assertion(*arguments)
 
 

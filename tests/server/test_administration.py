@@ -1,6 +1,7 @@
 """What happens to a server in a year. In each story the primary then fails: failover and alerts must still work."""
 
 import json
+import re
 from contextlib import contextmanager
 
 import pytest
@@ -14,28 +15,8 @@ pytestmark = pytest.mark.timeout(1800)
 OTHER = {"db1": "db2", "db2": "db1"}
 
 
-def test_restart_of_docker(owner):
-    server = owner.server
-    with no_failover(owner):
-        server.run("systemctl", "restart", "docker")
-
-    server.path("/etc/docker/daemon.json").write_text(json.dumps({"live-restore": True}))
-    server.run("systemctl", "reload", "docker")
-    wait_until(
-        lambda: server.run("docker", "info", "--format", "{{.LiveRestoreEnabled}}") == "true",
-        deadline=60,
-        waiting_for="live-restore",
-    )
-    with undisturbed(owner):
-        server.run("systemctl", "restart", "docker")
-        with owner.alert("they are running, but not reachable"):
-            server.run("systemctl", "stop", "docker.socket", "docker")  # the next start makes a new socket
-        server.run("systemctl", "start", "docker")
-    kill_primary(owner)
-
-
-def test_firewalls(owner):
-    server = owner.server
+def test_firewalls(own_server):
+    owner, server = own_server, own_server.server
     with undisturbed(owner):
         server.run("ufw", "--force", "enable")
         server.run("ufw", "reload")
@@ -75,19 +56,40 @@ def test_reboot_late_backup_disk_and_frozen_primary(owner):
 
 def test_full_root_disk(owner):
     server = owner.server
-    process = owner.process_of(owner.primary())
+    process = owner.process_of(primary := owner.primary())
     # Blocks that are only allocated take no room on this machine.
     fill = "for size in 1G 32M 1M 4K; do while fallocate -l $size /filler/$((n += 1)); do :; done; done"
     server.run("sh", "-c", f"mkdir /filler; {fill}")
     assert server.run("stat", "--file-system", "--format=%a", "/") == "0"
-    with owner.alert("no standby could replace db1"):
+    with owner.alert(f"no standby could replace {primary}"):
         server.run("kill", "-KILL", process)
     server.run("rm", "-r", "/filler")
     owner.check()
     kill_primary(owner)
-    assert f"promoted {owner.primary()}" in owner.run(
-        "haop logs --node guard"
-    )  # the full disk may have cut a line short
+    log = owner.run("haop logs --node guard")  # the full disk may have cut a line short
+    assert re.findall(r"promoted (db\d)", log)[-1] == owner.primary()
+
+
+def test_restart_of_docker(owner):
+    server = owner.server
+    with no_failover(owner):
+        server.run("systemctl", "restart", "docker")
+
+    server.path("/etc/docker/daemon.json").write_text(json.dumps({"live-restore": True}))
+    server.run("systemctl", "reload", "docker")
+    wait_until(
+        lambda: server.run("docker", "info", "--format", "{{.LiveRestoreEnabled}}") == "true",
+        deadline=60,
+        waiting_for="live-restore",
+    )
+    with undisturbed(owner):
+        server.run("systemctl", "restart", "docker")
+        with owner.alert("they are running, but not reachable"):
+            server.run("systemctl", "stop", "docker.socket", "docker")  # the next start makes a new socket
+        server.run("systemctl", "start", "docker")
+    kill_primary(owner)
+    server.path("/etc/docker/daemon.json").write_text(json.dumps({"live-restore": False}))
+    server.run("sync", "/etc/docker/daemon.json")  # for the next boot
 
 
 def test_guard_under_systemd(owner):

@@ -21,20 +21,8 @@ def test_adoption(newcomer):
     owner.run("haop drill restore --yes")
 
 
-def test_up(owner):
-    """The change needs new containers for both nodes."""
-    owner.edit(CONFIG, r"^\[compose\].*", '[compose]\nshm_size = "300m"')
-    owner.cut_power_during("haop up --yes", "after restart db2")
-    owner.check()
-    owner.run("haop up --yes")
-    owner.cut_power()
-    owner.check()
-    sizes = owner.run(f"docker inspect --format '{{{{.HostConfig.ShmSize}}}}' {CLUSTER}-db1-1 {CLUSTER}-db2-1")
-    assert sizes.split() == [str(300 * 2**20)] * 2
-    owner.run("haop render --check")
-
-
-def test_failover(owner):
+def test_failover(own_server):
+    owner = own_server
     assert_node_avoids_the_port_that_docker_keeps(owner)
 
     # Only a command has failure points. The guard is back after the boot, and finds what its own failover would leave.
@@ -64,6 +52,19 @@ def assert_node_avoids_the_port_that_docker_keeps(owner):
     owner.check()
     assert f"because {FIRST_PORT + 1} was taken" in " ".join(owner.run("haop status").split())
     assert "more than one node" not in "".join(owner.alerts())
+
+
+def test_up(owner):
+    """The change needs new containers for both nodes."""
+    owner.edit(CONFIG, r"^\[compose\].*", '[compose]\nshm_size = "300m"')
+    owner.cut_power_during("haop up --yes", "after restart db2")
+    owner.check()
+    owner.run("haop up --yes")
+    owner.cut_power()
+    owner.check()
+    sizes = owner.run(f"docker inspect --format '{{{{.HostConfig.ShmSize}}}}' {CLUSTER}-db1-1 {CLUSTER}-db2-1")
+    assert sizes.split() == [str(300 * 2**20)] * 2
+    owner.run("haop render --check")
 
 
 def test_restore(owner):

@@ -20,6 +20,7 @@ from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests.backup.files.application import APP_USER, add_application, described, fill, uploads, write
 from tests.backup.files.snapshots import configure, restored, snapshots
+from tests.polling import poll
 from tests.steps.protect.stack import DATA, HAOP, plain
 
 pytestmark = pytest.mark.timeout(900)
@@ -264,7 +265,10 @@ def _mounts(pid):
 
 
 def await_recovery(stack):
-    wait_until(lambda: not stack.problems(None), deadline=400, pause=2, waiting_for="the next attempt")
+    """Let the minutes before the guard's next attempt pass at once. `test_decisions.py` has that delay."""
+    project = load(stack.project)
+    STATUS.write(project, replace(STATUS.read(project), attempted_at=0))
+    poll(lambda: not stack.problems(None), deadline=400, waiting_for="the next attempt")
 
 
 def test_kill_during_a_snapshot_and_a_prune_loses_nothing_and_needs_no_command(stack):

@@ -13,6 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.current_engine import IMAGE, STACK, UNPACKED, require_engine
 from tests.core.hosts import lab
+from tests.polling import poll
 
 
 @contextmanager
@@ -53,7 +54,7 @@ def test_podman_5_adopts_fails_over_and_starts_a_new_cluster(folder):
         run("haop", "adopt", "db", "--yes")
         run("docker", "kill", "shop-ha-db1-1")
         wait_until(lambda: sql(run, "SHOW cluster_name") == "db2", deadline=90, waiting_for="the failover")
-        wait_until(lambda: run("haop", "status", code=None).returncode == 0, deadline=90, waiting_for="db1 to follow")
+        poll(lambda: run("haop", "status", code=None).returncode == 0, deadline=90, waiting_for="db1 to follow")
         run("haop", "adopt", "--undo", "--yes")
         assert sql(run, "TABLE kept") == "42"
 

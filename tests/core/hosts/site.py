@@ -23,6 +23,7 @@ from tests import support
 from tests.conftest import require_hosts
 from tests.core.hosts.lab import Host, hosts
 from tests.core.hosts.support import image, set_fast_failover
+from tests.polling import poll
 
 
 @contextmanager
@@ -136,7 +137,7 @@ class Site:
         return {finding["code"]: finding for finding in found if finding["severity"] != "info"}
 
     def await_health(self, seconds: float = 90) -> None:
-        wait_until(lambda: not self.findings(), deadline=seconds, pause=1, waiting_for="a healthy cluster")
+        poll(lambda: not self.findings(), deadline=seconds, waiting_for="a healthy cluster")
 
     def sql(self, statement: str, node: str | None = None) -> list[tuple[object, ...]]:
         return support.sql(self.cluster, node or self.primary, statement, database="shop")

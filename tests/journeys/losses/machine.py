@@ -15,6 +15,7 @@ from haop.system.waiting import wait_until
 from tests.core.hosts import lab
 from tests.journeys.losses.oracle import Promise
 from tests.journeys.losses.stack import COMPOSE_FILE, FILES
+from tests.journeys.offsite_service import TWO_ROUNDS
 from tests.journeys.twins import hosts
 
 ENGINE = "old"
@@ -22,10 +23,6 @@ CLUSTER = "shop-ha"
 FIRST_FOLDER = "/srv/shop"  # each host has a /srv of its own, so no restore finds a file of the lost machine
 _RECOVERY_SECONDS = 180
 _ADVICE = re.compile(r"(?s)(?:keep this (?:one )?file|copy it) elsewhere.*?(\S+-recovery\.env)")
-# The service's loops pause for a minute, or until these files are gone. The second round begins after the first.
-_TWO_ROUNDS = """cd /tmp/haop; for _ in 1 2; do
-    rm -f paused.*; until [ -e paused.copy_changes ] && [ -e paused.copy_backups ]; do sleep 0.3; done
-done"""
 
 
 class Machine:
@@ -114,7 +111,7 @@ class Machine:
 
     def let_a_minute_pass(self, patience: int = 40) -> None:
         """Let the offsite service do at once what it does each minute. A slow store need not complete that."""
-        self.attempt(f"docker exec {CLUSTER}-offsite-1 timeout {patience} sh -c '{_TWO_ROUNDS}'")
+        self.attempt(f"docker exec {CLUSTER}-offsite-1 timeout {patience} sh -c '{TWO_ROUNDS}'")
 
     def logs(self) -> str:
         return self.attempt("""

@@ -152,9 +152,10 @@ def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, 
     assert LastDrill.of(shop.project).load() == result
 
 
-@pytest.mark.runtimes("hosts", "compose")
+@pytest.mark.runtimes("hosts")
 def test_schedule_runs_the_first_drill_once_the_store_has_a_backup(runtime, store, haop):
-    with archived(runtime, guard=runtime != "hosts") as cluster:
+    """Here a timer runs the schedule. `test_adopted.py` has that of a guard."""
+    with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take_backup(cluster)
         shop = with_store(cluster, store, haop, 'drill_every = "30d"')

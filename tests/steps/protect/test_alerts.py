@@ -121,7 +121,14 @@ def test_stopped_backup_service_alerts_and_resolves(stack, inbox):
     inbox.next("^solved: backup ")
 
 
+def test_other_data_resolve_once_they_are_accepted(stack, inbox):
+    replace_data(stack, inbox)
+    stack.haop("protect", "--accept-data", "--yes")
+    inbox.next("^solved: .* has other data")
+
+
 def test_planned_work_sends_nothing(stack, inbox):
+    """Its silence also shows that the tests before it have caused no late message."""
     stack.docker("compose", "restart")
     stack.await_server()
     stack.await_archive()
@@ -130,13 +137,6 @@ def test_planned_work_sends_nothing(stack, inbox):
     stack.up("--force-recreate")
     stack.await_archive()
     stack.haop("restore", "--latest", "--yes")
-    inbox.assert_silence()
-
-
-def test_other_data_resolve_once_they_are_accepted(stack, inbox):
-    replace_data(stack, inbox)
-    stack.haop("protect", "--accept-data", "--yes")
-    inbox.next("^solved: .* has other data")
     inbox.assert_silence()
 
 
