@@ -7,6 +7,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -114,6 +115,19 @@ def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
 
 
 @newest
+def test_a_row_is_found_in_a_night_without_a_backup(shop):
+    shop.write("CREATE TABLE carts (id int PRIMARY KEY)")
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO carts VALUES (1)")
+    info = max(Path(shop.cluster.project.spec.sidecars["backup"].repository).glob("backups/*.info"))
+    info.write_text(f"{info.read_text().rpartition(' ')[0]} {time.time() - 24 * 3600}\n")  # it has ended a day ago
+    shop.write("DELETE FROM carts")
+    time.sleep(PAUSE)
+    in_turn(shop, *["INSERT INTO carts VALUES (2)", "DELETE FROM carts"] * 10)  # more than the search looks at
+    restore(shop, "carts", "id = 1")
+    assert shop.rows("carts") == [["(1)"]]
+
+
 def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     shop.write(FEEDS)  # no backup has these rows
     target, with_token = now(shop), shop.rows(*OF_FEEDS)

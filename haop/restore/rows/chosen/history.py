@@ -28,7 +28,7 @@ class History:
 def find(
     cluster: Cluster, database: str, table: str, condition: str, since: datetime, *, progress: Progress
 ) -> History:
-    """Follow the rows that match in the backup before `since`, in the latest state, or just before their delete.
+    """Follow the rows that match in the night before `since`, in the latest state, or just before their delete.
 
     Raises:
         NoPrimary: there is no primary, which has today's tables.
@@ -41,8 +41,8 @@ def find(
         question = ask(link, database, table, condition)
     found = listing.contents(service, has_primary=True)
     with closing(Search(service, found, question, progress)) as search:
-        backups = search.backups
-        search.look_around(next((each for each in backups if each.ended <= since), backups[-1]), is_for_all=True)
+        nights = search.nights
+        search.look_around(next((each for each in nights if each.time <= since), nights[-1]), is_for_all=True)
         search.before(END)
         if not (sightings := [*search.sightings()]):
             raise search.refusal("give an earlier --since")

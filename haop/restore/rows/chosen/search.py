@@ -1,7 +1,8 @@
 """Recovers the states in which the condition runs, and finds the moment before a row's last change.
 
-The WAL has no values, so a row must first be seen in some state. The end of the newest backup needs no replay, and has
-most rows. A row that was written later is seen just before it was deleted, or in the latest state.
+The WAL has no values, so a row must first be seen in some state. The state of the last night has most rows, and needs
+no replay if that night has a backup. A row that was written later is seen just before it was deleted, or in the latest
+state.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -9,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import chain, takewhile
+from typing import NamedTuple
 
 from haop.backup.choice import Target, wal_runs
 from haop.backup.recovery import Recovery
@@ -20,13 +22,22 @@ from haop.restore.rows.chosen import runs
 from haop.restore.rows.chosen.journal import END, Journal, Kind, Version, Write
 from haop.restore.rows.chosen.question import Question
 from haop.restore.rows.chosen.state import State
+from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
 LOOK_BACK = timedelta(minutes=10)  # somebody who deletes by hand pauses for longer than a program
-_BACKUPS = (0, 1, 2, 6)  # in which to look, counted from the newest: about a week
-_LOOKS = 2  # for each backup, before the deletes of younger rows
+_DAY = timedelta(days=1)
+_NIGHTS = (0, 1, 2, 6)  # in which to look, counted from the last one: about a week
+_LOOKS = 2  # for each night, before the deletes of younger rows
 _STEPS = 3  # back along a run of deletes
 _GIVE_A_TIME = 'give a time at which the rows were right, as: --to-time "yesterday 14:00"'
+
+
+class Night(NamedTuple):
+    """A moment at which to look for the rows: the end of a backup, or whole days later."""
+
+    time: datetime
+    backup: Backup  # the last one until then
 
 
 @dataclass(slots=True)
@@ -61,6 +72,16 @@ class Search:
             raise Refused("no backup leads to today's rows", hint=f"{_GIVE_A_TIME}; what is possible: haop backup list")
         return self._backups
 
+    @property
+    def nights(self) -> Sequence[Night]:
+        """The ends of those backups, and a moment of each day that has no backup; the last one first."""
+        found, until = list[Night](), SYSTEM_CLOCK.now()
+        for backup in self.backups:
+            days = max((until - backup.ended) // _DAY, 0)
+            found += (Night(backup.ended + day * _DAY, backup) for day in range(days, -1, -1))
+            until = backup.ended - _DAY / 2
+        return found
+
     def close(self) -> None:
         self.journal.close()
 
@@ -89,14 +110,14 @@ class Search:
                 raise state.error
         return self.states[lsn]
 
-    def look_around(self, backup: Backup, *, is_for_all: bool = False) -> None:
-        """Look for the rows in a backup, and before some later deletes of rows that no state has shown.
+    def look_around(self, night: Night, *, is_for_all: bool = False) -> None:
+        """Look for the rows in a night's state, and before some later deletes of rows that no state has shown.
 
         Unless it `is_for_all` changes, only deletes after the last known change count.
         """
-        self.before(backup.end.position)
+        self.before(position := self._position_of(night))
         for _ in range(_LOOKS):
-            first = backup.end.position if is_for_all else self._after_last_change(backup)
+            first = position if is_for_all else max(self._after_last_change(), position)
             # A row that haop has brought back is another row to the WAL.
             repairs = (lsn + 1 for lsn in sorted(self.repairs(), reverse=True) if lsn >= first)
             deletes = (each.lsn for each in self.unseen(self._chosen_files(), first, END, self.states.values()))
@@ -143,6 +164,15 @@ class Search:
             ):
                 yield write
 
+    def _position_of(self, night: Night) -> int:
+        """Return the position before which a night's state ends."""
+        if night.time == night.backup.ended:
+            return night.backup.end.position
+        if (start := min(self._position_before(night.time), self._start)) >= END:  # nothing was written since
+            return END
+        self.journal.extend(start)
+        return max(self.journal.first_since(night.time), night.backup.end.position)
+
     def _position_before(self, time: datetime) -> int:
         """Return where the journal has to begin for the commits since a time."""
         found = self._found
@@ -163,10 +193,10 @@ class Search:
         )
 
     def _locate(self) -> Mistake:
-        places = sorted({min(each, len(self.backups) - 1) for each in _BACKUPS})
-        for backup in (self.backups[place] for place in places):
-            self._start = self._position_before(backup.ended - LOOK_BACK)  # or `find` might read all WAL again
-            self.look_around(backup)
+        nights = self.nights
+        for night in (nights[place] for place in sorted({min(each, len(nights) - 1) for each in _NIGHTS})):
+            self._start = self._position_before(night.time - LOOK_BACK)  # or `find` might read all WAL again
+            self.look_around(night)
             latest = None if self._mistake() or self._has_followed_row() else self.before(END)
             if latest and latest.error and all(each.error or not each.tables for each in self.states.values()):
                 raise latest.error
@@ -182,7 +212,7 @@ class Search:
                     hint=_GIVE_A_TIME,
                 )
         if self._has_followed_row():
-            since = local_time(backup.ended)
+            since = local_time(night.time)
             raise Refused(f"no row of {self._question.rows} was changed or deleted since {since}", hint=_GIVE_A_TIME)
         raise self.refusal()
 
@@ -196,9 +226,9 @@ class Search:
     def _chosen_files(self) -> set[int]:
         return {*self._question.own_files}.union(*(each.files(lambda t: t.is_chosen) for each in self.states.values()))
 
-    def _after_last_change(self, backup: Backup) -> int:
+    def _after_last_change(self) -> int:
         mistake = self._mistake()
-        return max(max(mistake.run).lsn + 1 if mistake else 0, backup.end.position)
+        return max(mistake.run).lsn + 1 if mistake else 0
 
     def _mistake(self) -> Mistake | None:
         repairs, changes = self.repairs(), list[tuple[Write, State, Version]]()
