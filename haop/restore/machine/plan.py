@@ -142,6 +142,8 @@ def make(
         changes.append("backup.files becomes false; once the application's files are here, turn it on again")
     found = None if awaits_files else application.plan(stored, files[CONFIG], root, request.image)
     config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
+    if not stored.files:  # without these keys, the first night would prune the weekly and monthly backups
+        config = toml_text.with_table(config, Archive.name, init.NEW_BACKUP_KEYS)
     files[CONFIG], adapted = machine.adapted(config, root)
     init.check_config(files[CONFIG])
     if not (awaits_files or has_files):

@@ -65,6 +65,7 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
         with cleaned_up(folder / "empty") as restored:
             assert (done.code, "without a configuration" in done.out) == (0, True)
             assert rows(restored) == {*range(1, 21)}
+            assert restored.project.spec.sidecars["backup"].keep_monthly == 3
 
 
 def test_move_keeps_the_settings_of_init_scripts_and_names_what_is_lost(haop, folder):
