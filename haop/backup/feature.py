@@ -336,7 +336,7 @@ def assess(
             code="backup-old",
             severity=Severity.INFO,
             node=Archive.name,
-            message=f"the newest backup is {elapsed(found.newest, now)} old, although a newer one is due",
+            message=f"the newest backup is {elapsed(found.newest, now)} old, and the schedule is overdue",
             hint=f"see why: haop logs --node {service}; take one: haop backup",
         )
     # Either can fail alone: WAL may be copied while backups are not.

@@ -38,15 +38,18 @@ prune_unattended() {  # HAOP_KEEP; only warnings reach the service's log
     HAOP_KEEP=$1 sh "$0" prune 2>&1 | grep ' WARNING: ' || true
 }
 
-# Prints HAOP_KEEP, extended so that a time without backups counts as two days if it is longer than the schedule explains. It
-# may be a jump of the clock, which would expire all backups at once.
+# Prints HAOP_KEEP, extended so that a time without backups or checks counts as two days at most. It may be a jump of the
+# clock, which would expire all backups at once. A backup from the offsite store has no record of its checks, so the schedule
+# may explain the time after it.
 keep_for_schedule() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
     usual=0
     if is_adaptive; then usual=$((HAOP_FULL + 86400)); fi
-    list_backups | cut -d ' ' -f 7 | sort -rn | awk -v now="$(date +%s)" -v keep="$HAOP_KEEP" -v most=172800 -v usual="$usual" '
+    list_backups | while read -r name _ _ _ _ _ ended _; do
+        if [ -f "$backups/$name.checks" ]; then echo "$ended"; cat "$backups/$name.checks"; else echo "$ended $usual"; fi
+    done | sort -rn | awk -v now="$(date +%s)" -v keep="$HAOP_KEEP" -v most=172800 '
         BEGIN { later = now }
-        $1 < later && now - later + most < keep { if (later - $1 > most && later - $1 > usual + 0) keep += later - $1 - most; later = $1 }
+        $1 < later && now - later + most < keep { if (later - $1 > most && later - $1 > $2 + 0) keep += later - $1 - most; later = $1 }
         END { printf "%.0f\n", keep }'
 }
 

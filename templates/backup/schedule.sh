@@ -41,7 +41,8 @@ is_adaptive() {
 }
 
 # Whether a full backup pays at a time of the schedule: the last one is HAOP_FULL old; or it is a day old, and its WAL takes
-# longer to replay than it takes to restore. A byte of WAL is taken to cost as much as two bytes of a backup.
+# longer to replay than it takes to restore. To unpack, check and replay a byte of WAL takes about three times the processor
+# time of a backup's byte: somewhat more for changed rows, somewhat less for images of pages.
 backup_pays() {  # the newest backup, that time
     backup_age=$(($2 - $(time_of "$1")))
     if [ "$backup_age" -ge "$((HAOP_FULL - 3600))" ]; then return; fi
@@ -56,13 +57,15 @@ backup_pays() {  # the newest backup, that time
             $1 != "wal" { bytes += $2 * 1024; next }
             { name = $0; sub(/.*\//, "", name); name = substr(name, 9, 16) }
             name "" > substr(last, 9, 16) && ($2 <= until + 0 || $2 > now + 600) && !seen[name]++ { count++ }
-            END { exit !(2 * (count - checks * split(times, each, " ")) * size > bytes) }'
+            END { exit !(3 * (count - checks * split(times, each, " ")) * size > bytes) }'
 }
 
-# Whether the schedule has had no reason for a newer backup, until two hours ago: a backup needs time.
+# Whether the schedule has made its check in the last 26 hours, and has had no reason for a newer backup. Both get two hours,
+# also after the service's start, which writes the passfile.
 is_backup_unneeded() {  # the newest backup; nobody asks about one of the last day, and the answer may cost a session
-    [ "${HAOP_ADAPTIVE:-}" ] && present=$(date +%s) && [ "$((present - $(time_of "$1")))" -gt 86400 ] && is_adaptive &&
-        ! backup_pays "$1" "$(last_scheduled_time "$((present - 7200))")"
+    [ "${HAOP_ADAPTIVE:-}" ] && present=$(date +%s) && [ "$((present - $(time_of "$1")))" -gt 86400 ] &&
+        { is_recent "$repository/scheduled" 1560 || is_recent "$HAOP_SECRETS/passfile" 120; } &&
+        is_adaptive && ! backup_pays "$1" "$(last_scheduled_time "$((present - 7200))")"
 }
 
 settings_digest() {  # prints a text that changes with the settings, and with the rules for logins

@@ -1,6 +1,7 @@
 # --- Base backups. A folder for each, with a compressed tar archive, its manifest, and the checksums of both; next to it
 # ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history). For the user's own server
-# also ID.settings, a digest of its settings and its rules for logins.
+# also ID.settings, a digest of its settings and its rules for logins. With HAOP_ADAPTIVE also ID.checks: the Unix time of each
+# later check that has stood in for a backup.
 
 copier=copy_server  # see base_backup
 
@@ -35,8 +36,7 @@ take() {  # prints the new backup's line of list_backups
     spaces=$(query_primary "SELECT string_agg(spcname, ', ') FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'")
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
     if [ "${1:-}" = check ]; then
-        verify_pages
-        rm -f "$repository/failed"
+        check_without_backup
         return
     fi
     parent=$(newest_restorable)
@@ -62,15 +62,25 @@ take() {  # prints the new backup's line of list_backups
     echo "$id $parent $timeline $start $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
         write_file "$backups/$id.info"
     if [ "$unmanaged" ]; then echo "$digest" | write_file "$backups/$id.settings"; fi
+    if [ "${HAOP_ADAPTIVE:-}" ]; then write_file "$backups/$id.checks" </dev/null; fi
     mv "$new" "$backups/$id"
     sync "$backups"
     rm -f "$repository/failed"
     list_backups | grep "^$id "
 }
 
-# A base backup verifies the checksum of every page. Here the server reads one, and discards it.
-verify_pages() {
-    if [ "$(query_primary 'SHOW data_checksums')" = off ]; then return; fi
+# A new backup would read every page of the server, and would make the last backup and the WAL since then dispensable. So
+# this reads all three. Damage in the repository is recorded, which makes a backup due.
+check_without_backup() {
+    id=$(newest_restorable)
+    verify "$id" || refuse "backup $id is damaged"
+    scan_since_backup
+    verify_pages
+    if [ -f "$backups/$id.checks" ]; then append "$backups/$id.checks" "$(now)"; fi
+    rm -f "$repository/failed"
+}
+
+verify_pages() {  # the server makes a base backup, which verifies the checksums, and discards it
     copier=discard_copy
     base_backup "$(preferred_source)"
 }

@@ -3,7 +3,6 @@
 
 try() {
     if [ "${1:-}" ] && ! is_time_to_try; then return; fi
-    segment_size
     id=$(newest_restorable)
     if [ "${1:-}" ] && [ -z "$id" ]; then return; fi
     require_writer
@@ -66,28 +65,32 @@ has_tried_old_data() {
         { is_old = $1 != newest && $1 <= since } END { exit !is_old }' "$repository/tried" && is_adaptive
 }
 
-restore_for_test() {
+# Reads the WAL from the start of the backup "id" on, and fails at a damaged segment, which it records. Sets runs, and found (see scan).
+scan_since_backup() {
+    segment_size
     read -r _ _ _ start end _ <"$backups/$id.info"
     # For each segment number the newest timeline. The segment that is being written is skipped, unless the backup ends in it.
     runs=$(numbered_segments | awk -v first="$(($(position "$start") / size))" -v last="$(($(position "$end") / size))" "$number_of"'
         $1 >= first { timeline[$1] = number(substr($2, 1, 8)); newest = $1; partial = $2 ~ /partial/ }
         END { for (at = first; at <= (partial && newest > last ? newest - 1 : newest); at++) printf "%s:%.0f:%.0f\n", timeline[at], at, at }')
+    for _ in 1 2; do  # the last segment may have been copied while it was written
+        # shellcheck disable=SC2086 # a word for each
+        found=$(sh "$0" scan "$start" "$end" - - $runs) || return 1
+        segment=$(printf '%s\n' "$found" | sed -n 's/^damaged //p')
+        if [ -z "$segment" ]; then return; fi
+    done
+    append "$repository/damaged" "$segment"
+    refuse "WAL segment $segment is damaged"
+}
+
+restore_for_test() {
+    scan_since_backup || return 1
     # Replay adds at most the size of the WAL. And the archive must not run out of space.
     read -r free total <<SPACE
 $(disk_space "$repository")
 SPACE
     needed=$(($(space_for "$id") + $(printf '%s\n' "$runs" | wc -l) * (size / 1024) + total / 20))
     if [ "$needed" -gt "$free" ]; then refuse "it needs $((needed / 1024)) MiB, and the disk has $((free / 1024)) MiB"; fi
-    for _ in 1 2; do  # the last segment may have been copied while it was written
-        # shellcheck disable=SC2086 # a word for each
-        found=$(sh "$0" scan "$start" "$end" - - $runs) || return 1
-        segment=$(printf '%s\n' "$found" | sed -n 's/^damaged //p')
-        if [ -z "$segment" ]; then break; fi
-    done
-    if [ "$segment" ]; then
-        append "$repository/damaged" "$segment"
-        refuse "WAL segment $segment is damaged"
-    fi
     stop=$(printf '%s\n' "$found" | sed -n 's/^stop //p')
     timeline=$(newest_timeline)  # the copy is deleted, so it need not have the timeline of its last record
     status=0

@@ -44,7 +44,7 @@ class Adaptive(Backups):
             os.utime(path, (time.time() - self._shift * DAY - 120,) * 2)
 
     def run(self, command):
-        return super().run(f"incremental_backups=; {command}")
+        return super().run(f"incremental_backups= HAOP_SECRETS={self.home.parent}; {command}")
 
     def codes(self):
         health = replace(parse_health(self.run("health")), free_share=None)
@@ -53,7 +53,7 @@ class Adaptive(Backups):
 
 @pytest.mark.parametrize(
     ("nights", "segments", "due"),
-    [(1, 0, "check"), (6, 0, "check"), (7, 0, "full"), (1, 8, "check"), (1, 12, "full"), (0.5, 99, "check")],
+    [(1, 0, "check"), (6, 0, "check"), (7, 0, "full"), (1, 6, "check"), (1, 7, "full"), (0.5, 99, "check")],
 )
 def test_backup_is_due_after_full_every_or_much_wal_but_not_twice_a_day(folder, nights, segments, due):
     backups = Adaptive(folder)
@@ -93,6 +93,17 @@ def test_backup_is_old_two_hours_after_a_newer_one_was_due(folder, hours_ago, ni
     backups = Adaptive(folder, hours_ago)
     backups.add(nights)
     backups.write(segments)
+    (backups.home / "scheduled").touch()
+    assert backups.codes() == codes
+
+
+@pytest.mark.parametrize(("checked", "started", "codes"), [(25, 99, []), (27, 99, ["backup-old"]), (27, 1, [])])
+def test_backup_is_old_if_the_nightly_check_has_stopped(folder, checked, started, codes):
+    backups = Adaptive(folder)
+    backups.add(3)
+    backups.run(
+        f"touch -d '{checked} hours ago' $repository/scheduled; touch -d '{started} hours ago' {folder}/passfile"
+    )
     assert backups.codes() == codes
 
 
@@ -105,13 +116,12 @@ def test_night_without_a_backup_checks_once_and_prunes_and_tests(folder):
     assert [each.id for each in backups.read().backups] == names[2:]
 
 
-@pytest.mark.parametrize(("checksums", "calls"), [("on", ["--target blackhole"]), ("off", [])])
-def test_check_has_the_server_verify_its_pages(folder, checksums, calls):
+def test_check_has_the_server_read_its_files_also_without_checksums(folder):
     backups = Adaptive(folder)
     (program := folder / "pg_basebackup").write_text('#!/bin/sh\necho "$4 $5"\n')
     program.chmod(0o755)
-    server = f"bin={folder}/; query_primary() {{ echo {checksums}; }}; maintenance_psql() {{ :; }}"
-    assert backups.run(f"{server}; verify_pages") == calls
+    server = f"bin={folder}/; query_primary() {{ echo off; }}; maintenance_psql() {{ :; }}"
+    assert backups.run(f"{server}; verify_pages") == ["--target blackhole"]
 
 
 @pytest.mark.parametrize(
@@ -137,6 +147,14 @@ def test_week_without_a_backup_is_no_jump_of_the_clock(folder, jump, extra_days)
     backups = Adaptive(folder, hours_ago=0)
     for nights in (21.5, 14.5, 7.5, 0.5):
         backups.add(nights + jump)
+    assert int(*backups.run("keep_for_schedule")) / DAY == pytest.approx(10 + extra_days, abs=0.01)
+
+
+@pytest.mark.parametrize(("checked_nights", "extra_days"), [(7, 0), (2, 3.5), (0, 5.5)])
+def test_jump_of_the_clock_within_full_every_expires_two_days_at_most(folder, checked_nights, extra_days):
+    backups = Adaptive(folder, hours_ago=0)
+    checks = [f"{time.time() - (6.5 - night) * DAY}\n" for night in range(checked_nights)]
+    (backups.home / "backups" / f"{backups.add(7.5)}.checks").write_text("".join(checks))
     assert int(*backups.run("keep_for_schedule")) / DAY == pytest.approx(10 + extra_days, abs=0.01)
 
 

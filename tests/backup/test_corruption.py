@@ -266,3 +266,23 @@ def test_check_in_place_of_a_backup_finds_a_damaged_page_and_stores_nothing(shar
     finally:
         support.sql(shared, primary, "DROP TABLE pages", database="shop")
     assert service.read().backups == before
+
+
+@pytest.mark.parametrize("part", ["backup", "WAL"])
+def test_check_in_place_of_a_backup_finds_damage_in_what_a_restore_would_need(shared, part):
+    service, name = BackupService.of(shared), take_backup(shared, full=True)
+    switch_wal(shared)
+    add_row(shared)
+    written = switch_wal(shared)
+    add_row(shared)
+    segment = await_compressed(shared, written)
+    archive = next((repository(shared) / "backups" / name).glob("base.tar.*"))
+    try:
+        with repaired(archive if part == "backup" else segment) as path:
+            truncate_half(path)
+            with pytest.raises(HaopError, match=f"{name if part == 'backup' else segment.stem} is damaged"):
+                service.run("take", "check")
+        assert f"restorable {name}" not in service.run("health")
+    finally:
+        service.run("damaged")
+        service.run("verify", name)
