@@ -13,8 +13,11 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 
 import psutil
@@ -54,23 +57,29 @@ def main() -> None:
         "--libfaketime", type=Path, default=next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
     )
     options = parser.parse_args()
-    logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
     if not (options.libfaketime and _BINDIR.is_dir()):
         raise SystemExit("install the package libfaketime, and run .ci/more-postgres")
-    found = {}
-    with versions.released(versions.LAST) as release, Store("127.0.0.1").running() as store:
-        sides = {"release": release, "checkout": Version("this checkout", versions.CHECKOUT, sys.executable)}
-        for column in options.sides:
-            with _shop(sides[column], options.libfaketime, options.days) as shop:
-                found[column] = measure(shop, store, column, options.days)
-                print(column, found[column], flush=True)
-                if column == "checkout":
-                    verify_restores(shop)
-    if len(found) == len(sides):
+    # Only bytes are measured, so the sides may disturb each other. A forked process would choose the same ports.
+    with ProcessPoolExecutor(mp_context=get_context("spawn")) as pool:
+        run = partial(run_side, library=options.libfaketime, days=options.days)
+        found = dict(zip(options.sides, pool.map(run, options.sides), strict=True))
+    if found.keys() == {"release", "checkout"}:
         found["ratio"] = {row: found["checkout"][row] / found["release"][row] for row in found["release"]}
         print("ratio", found["ratio"])
         for column, cells in found.items() if options.days == _DAYS else ():
             record("retention", column, cells)
+
+
+def run_side(column: str, library: Path, days: int) -> dict[str, float]:
+    logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
+    with versions.released(versions.LAST) as release, Store("127.0.0.1").running() as store:
+        version = release if column == "release" else Version("this checkout", versions.CHECKOUT, sys.executable)
+        with _shop(version, library, days) as shop:
+            found = measure(shop, store, column, days)
+            print(column, found, flush=True)
+            if column == "checkout":
+                verify_restores(shop)
+    return found
 
 
 class Shop:
@@ -212,6 +221,7 @@ def _shop(version: Version, library: Path, days: int) -> Iterator[Shop]:
 
 def measure(shop: Shop, store: Store, name: str, days: int) -> dict[str, float]:
     link, requests = shop.connect(), 0
+    shop.version.run(shop.project, "psql", "--superuser", "-c", f"GRANT pg_checkpoint TO {link.info.user}")
     link.execute(_TABLE)
     link.execute(_INSERT, [_ROWS])
     shop.ledger[shop.first_day] = link.execute(_DIGEST).fetchone()
