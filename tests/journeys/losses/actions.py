@@ -110,7 +110,7 @@ def cut_power(owner: Owner) -> None:
 def stall_backup_disk(owner: Owner) -> None:
     """A stopped pg_receivewal is one that waits for its disk. Meanwhile the server writes more WAL than it keeps."""
     machine, signal = owner.machine, f"docker exec --user postgres {_BACKUP} sh -c '{_SIGNAL_RECEIVER}'"
-    sender = "FROM pg_stat_replication WHERE application_name = 'haop_archive'"
+    sender = "FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^haop_(archive|backup)'"
     machine.eventually(f'sql "SELECT count(*) {sender}" | grep -x 1')
     machine.run(signal.format("STOP"))
     machine.run(f'sql "SELECT pg_terminate_backend(pid) {sender}"')  # as its timeout would
