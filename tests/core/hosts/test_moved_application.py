@@ -15,10 +15,10 @@ from functools import partial
 import pytest
 
 from haop.backup.files.status import StatusStore
-from haop.core.project import guard_hold, locks, toml_text
+from haop.core.project import find, guard_hold, load, locks, toml_text
 from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
-from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.files.schedule import await_scheduled_snapshot
 from tests.backup.support import cleaned_up
 from tests.copies import assert_refused, copy_of
 from tests.core.compose.application import Stack
@@ -38,7 +38,7 @@ def test_moved_application_keeps_its_database_and_its_snapshots(haop, folder, mo
     keep_state_in_the_folder(stack)
     with support.folder() as disk, stack.running():
         assert (done := stack.adopt(haop, "--backup", str(disk / "backups"), "--backup-files")).code == 0, done
-        config, keys = stack.project / "haop.toml", {"files_every": "60s", "accept_same_disk": True}
+        config, keys = stack.project / "haop.toml", {"files_every": "1h", "accept_same_disk": True}
         config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
         succeed(haop, "up", "--yes")
         (folder / STATE / "uploads/first").write_text("before the move")
@@ -85,15 +85,9 @@ def timers(stack):
 
 def assert_snapshots_go_on(haop, stack, before_move):
     """Assert that the schedule saves a new upload but no cluster's files, and that earlier snapshots still open."""
-
-    def is_taken():
-        taken_at = json.loads(haop("status", "--json").out).get("files_backed_up_at")
-        return taken_at and datetime.fromisoformat(taken_at).timestamp() > written
-
     first, upload = (stack.folder / STATE / "uploads" / name for name in ("first", "newest"))
     upload.write_text(text := str(time.time()))
-    written = time.time()
-    wait_until(is_taken, deadline=180, pause=5, waiting_for="a scheduled snapshot")
+    await_scheduled_snapshot(load(find(stack.folder)))
     assert re.search(r"files backed up .* ago", succeed(haop, "status").out)
     for path, target in ((upload, datetime.now().astimezone().isoformat()), (first, before_move)):
         path.unlink()

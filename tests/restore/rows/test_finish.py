@@ -4,8 +4,14 @@ import re
 import shlex
 import sys
 
+import pytest
+
 from tests import terminal
 from tests.restore.rows.support import messages
+from tests.tiers.versions import NEWEST
+
+# `test_undo.py` and `test_random.py` have the oldest version, too.
+pytestmark = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
 
 ORDERS = """CREATE TABLE orders (id serial PRIMARY KEY, note text);
     INSERT INTO orders (note) SELECT 'note ' || n FROM generate_series(1, 5) AS n"""

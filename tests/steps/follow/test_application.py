@@ -15,6 +15,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import toml_text
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.files.schedule import await_scheduled_snapshot, make_snapshot_due
 from tests.core.compose import stacks
 from tests.failure_points import interrupt, suspended
 from tests.steps.follow.pair import Machine, Pair, ssh_to_here
@@ -65,7 +66,7 @@ def pair():
             first.run("docker", "compose", "--profile=jobs", "up", "--detach", "--wait")
             options = ("--first-port", str(support.free_ports(6)), "--backup", str(folder / "backups"))
             first.haop("adopt", "db", "--yes", "--stop-with-stack", *options, "--backup-files")
-            config, keys = nodes_of(first).folder / "haop.toml", {"files_every": "60s", "accept_same_disk": True}
+            config, keys = nodes_of(first).folder / "haop.toml", {"files_every": "1h", "accept_same_disk": True}
             config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
             first.haop("up", "--yes")
             made.second.haop(*made.command, "--files")
@@ -162,12 +163,8 @@ def snapshots(machine):
 
 
 def await_snapshot(machine):
-    def is_taken():
-        taken_at = machine.status().get("files_backed_up_at")
-        return taken_at and datetime.fromisoformat(taken_at).timestamp() > now
-
-    now = time.time()
-    wait_until(is_taken, deadline=180, pause=5, waiting_for=f"a snapshot in {machine.folder.name}")
+    await_scheduled_snapshot(nodes_of(machine).cluster.project)
+    assert machine.status()["files_backed_up_at"]
 
 
 def test_promoted_machine_gets_a_name_that_was_added_on_the_source_and_alone_takes_snapshots(pair):
@@ -182,7 +179,8 @@ def test_promoted_machine_gets_a_name_that_was_added_on_the_source_and_alone_tak
 
     before, upload = snapshots(source), follower.folder / "uploads/after the promotion"
     upload.write_text("an upload")
-    for _ in range(2):  # a whole interval
+    make_snapshot_due(nodes_of(source).cluster.project.whole, time.time())
+    for _ in range(2):  # meanwhile the former source has looked at its schedule, too
         await_snapshot(follower)
     assert snapshots(source) == before != set()
     upload.unlink()

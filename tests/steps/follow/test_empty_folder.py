@@ -3,7 +3,7 @@
 import json
 import secrets
 import sqlite3
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -44,8 +44,8 @@ volumes: {uploads: {}, cache: {}, later: {}}
 """
 
 
-@pytest.fixture
-def machines():
+@contextmanager
+def adopted_and_empty():
     """An adopted application, an empty folder, and the command that pairs them."""
     name = f"shop-{secrets.token_hex(3)}"
     with support.folder() as folder, ssh_to_here(folder) as gateway:
@@ -69,6 +69,12 @@ def machines():
             remove_all(name, "volume ls --quiet", "volume rm")
             for image in stacks.docker("images", "--format={{.Repository}}", f"*{name}-web").split():
                 stacks.docker("rmi", "--no-prune", image)
+
+
+@pytest.fixture
+def machines():
+    with adopted_and_empty() as made:
+        yield made
 
 
 def copied(machine):
@@ -126,12 +132,44 @@ def problems_of(machine):
     return readiness.examine(Cluster.of(load(find(machine.folder))), "db1").problems
 
 
-def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application(machines):
-    first, second, follow = machines
-    compose = first.folder / "compose.yaml"
-    compose.write_text(compose.read_text().replace("    init: true\n", "    init: true\n    env_file: web.env\n"))
-    (first.folder / "web.env").write_text("URL=postgres://app:secret@db/app")
-    second.haop(*follow, "--files", "--yes")
+@pytest.fixture(scope="module")
+def following():
+    """The two machines after `haop follow`. The last test that has them leaves the source dead."""
+    with adopted_and_empty() as (first, second, follow):
+        compose = first.folder / "compose.yaml"
+        compose.write_text(compose.read_text().replace("    init: true\n", "    init: true\n    env_file: web.env\n"))
+        (first.folder / "web.env").write_text("URL=postgres://app:secret@db/app")
+        second.haop(*follow, "--files", "--yes")
+        yield first, second
+
+
+def test_a_mass_deletion_is_held_and_an_uncopied_volume_refuses_a_hand_over(following):
+    first, second = following
+    cluster = Cluster.of(load(find(second.folder)))
+
+    for machine in (first, second):
+        in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
+        containers.sync_now(cluster, NO_PROGRESS)
+        in_web(first, "rm /uploads/[0-9]*")
+        assert "200 of uploads" in machine.await_finding("files-deletion-held")["hint"]
+        assert in_web(second, "ls /uploads | wc -l") == "201"
+        assert "200 files of uploads" in machine.haop("acknowledge")
+        machine.await_finding(None)
+        assert in_web(second, "ls /uploads") == "one"
+
+    (first.folder / "more.yaml").write_text('services: {web: {volumes: ["later:/later"]}}')
+    files = [f"--file={each}.yaml" for each in ("compose", "compose.override", "more")]
+    first.run("docker", "compose", *files, "up", "--detach", "web")
+    assert [each.message.rpartition("_")[2] for each in problems_of(second)] == ["later"]
+    assert "does not copy" in second.transcript("promote", "--yes", code=2).stderr
+
+    (first.folder / "more.yaml").unlink()
+    first.run("docker", "compose", "up", "--detach", "web")
+    assert not problems_of(second)
+
+
+def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application(following):
+    first, second = following
     assert "accepts the application's password" in second.haop("drill", "follower")
     for machine in (first, second):
         assert machine.status()["follow"]["files"]["age_seconds"] < 120
@@ -161,28 +199,6 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
     (second.folder / "compose.override.yaml").unlink(missing_ok=True)
     checks = [each.check for each in problems_of(second)]
     assert checks == ["files", "lines", "image", "path", "path", "volume", "network"]
-
-
-def test_a_mass_deletion_is_held_and_an_uncopied_volume_refuses_a_hand_over(machines):
-    first, second, follow = machines
-    second.haop(*follow, "--files", "--yes")
-    cluster = Cluster.of(load(find(second.folder)))
-
-    for machine in (first, second):
-        in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
-        containers.sync_now(cluster, NO_PROGRESS)
-        in_web(first, "rm /uploads/[0-9]*")
-        assert "200 of uploads" in machine.await_finding("files-deletion-held")["hint"]
-        assert in_web(second, "ls /uploads | wc -l") == "201"
-        assert "200 files of uploads" in machine.haop("acknowledge")
-        machine.await_finding(None)
-        assert in_web(second, "ls /uploads") == "one"
-
-    (first.folder / "more.yaml").write_text('services: {web: {volumes: ["later:/later"]}}')
-    files = [f"--file={each}.yaml" for each in ("compose", "compose.override", "more")]
-    first.run("docker", "compose", *files, "up", "--detach", "web")
-    assert [each.message.rpartition("_")[2] for each in problems_of(second)] == ["later"]
-    assert "does not copy" in second.transcript("promote", "--yes", code=2).stderr
 
 
 def test_the_missing_parent_of_a_private_folder_is_created_closed(folder):
