@@ -108,3 +108,14 @@ def test_a_rendered_file_that_a_cut_has_emptied_is_written_again(folder, left):
     (path := cluster.project.stack / "node.sh").write_bytes(left)
     render.refresh(cluster)
     assert path.read_text() == cluster.stack()["node.sh"]
+
+
+def test_a_file_that_one_rendering_leaves_out_does_not_count_as_edited(folder):
+    """As the guard's build files, while its image cannot be built after an update of haop."""
+    project = support.make_project(folder / "shop").project
+    render.write(project, {"guard/requirements.txt": "apprise==1\n"})
+    render.write(project, {"compose.txt": "without the guard\n"})
+
+    render.write(project, {"guard/requirements.txt": "apprise==2\n"})
+
+    assert (project.stack / "guard/requirements.txt").read_text() == "apprise==2\n"

@@ -136,8 +136,11 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
             mode = 0o755 if name.endswith(".sh") else 0o644  # readable for the servers' user
             # A file that a power cut has emptied is rendered again.
             state_file.replace(project.stack / name, files[name], mode=mode, durable=False)
-    # Also without a change: a checkout may have brought the files.
-    if (digests := {name: _digest(text) for name, text in files.items()}) != _manifest(project):
+    # A file that is not rendered this time stays in `stack/`, and a later version may render it differently.
+    manifest = _manifest(project)
+    digests = {name: digest for name, digest in manifest.items() if (project.stack / name).exists()}
+    digests |= {name: _digest(text) for name, text in files.items()}
+    if digests != manifest:  # also without a change: a checkout may have brought the files
         RENDERED_DIGESTS.write(project, digests)
     if changes.stale:
         project.record("render", "done", at=SYSTEM_CLOCK.now(), detail=summary(changes.diffs))
@@ -150,9 +153,7 @@ def update(project: Project, name: str, text: str) -> None:
     Raises:
         Refused: it was edited by hand.
     """
-    others = _manifest(project)
     write(project, {name: text})
-    RENDERED_DIGESTS.write(project, others | {name: _digest(text)})
 
 
 def summary(names: Collection[str]) -> str:
