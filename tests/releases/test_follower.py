@@ -2,10 +2,10 @@
 
 import pytest
 
-from haop.system.waiting import wait_until
 from tests.conftest import require_hosts
 from tests.journeys.forge import has_file, rows_on_follower, two_hosts
 from tests.journeys.owner import Shell
+from tests.polling import poll
 from tests.releases.versions import LAST, released
 
 pytestmark = pytest.mark.timeout(1800)
@@ -68,7 +68,7 @@ def upgrade(shell):
 
 def assert_streams(forge, source, follower):
     forge.await_application(source).write(upload := f"Upload {len(forge.uploads)}")
-    wait_until(lambda: upload in rows_on_follower(follower), deadline=60, pause=0.5, waiting_for="the row")
+    poll(lambda: upload in rows_on_follower(follower), deadline=60, waiting_for="the row")
     source.await_finding(None)
     follower.await_finding(None)
     return upload

@@ -12,6 +12,7 @@ from haop.system.waiting import wait_until
 from tests.backup.store import KEY, KEY_ID, Store
 from tests.backup.support import cleaned_up
 from tests.bridge import docker_bridge
+from tests.polling import poll
 from tests.restore.machine.machines import URL, remove
 from tests.steps.protect.stack import HAOP, plain
 from tests.support import free_ports
@@ -117,10 +118,9 @@ def stack(monkeypatch):
         later_than_now()
         made.docker("compose", "exec", "app", "sh", "-c", "rm /media/*")
         deploy(made, "2")
-        wait_until(
+        poll(
             lambda: "was emptied" in str(made.haop("status", "--json", code=None)),
             deadline=180,
-            pause=2,
             waiting_for="the snapshot after the deployment",
         )
         try:

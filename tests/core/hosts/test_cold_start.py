@@ -6,9 +6,9 @@ import shutil
 import pytest
 
 from haop.system.programs import run
-from haop.system.waiting import wait_until
 from tests import support
 from tests.core.hosts.site import Site, machines
+from tests.polling import poll
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +85,7 @@ def test_node_leaves_an_empty_mount_point_alone_and_starts_with_its_disk(site):
     site.ok("up")
     machine.power_off()
     machine.start()
-    wait_until(lambda: "not mounted" in messages(site), deadline=60, pause=1, waiting_for="the cause")
+    poll(lambda: "not mounted" in messages(site), deadline=60, waiting_for="the cause")
     assert not [*point.iterdir()]
     run((*machine.inside, *mount))
     site.await_health()

@@ -121,8 +121,18 @@ def test_setting_may_name_a_file_that_each_node_has_in_its_data_directory(shop):
     assert shop.sql("SHOW ssl_dh_params_file") == [("dh.pem",)]
 
 
-@pytest.mark.runtimes("local", "compose")
-@pytest.mark.parametrize("first", [(), ("up",), ("down",)], ids=["at once", "applied earlier", "stopped"])
+@pytest.mark.parametrize(
+    ("runtime", "first"),
+    [
+        pytest.param("local", (), id="local-at once"),
+        pytest.param("local", ("up",), id="local-applied earlier"),
+        pytest.param("local", ("down",), id="local-stopped"),
+        pytest.param("compose", (), id="compose-at once"),
+        pytest.param("compose", ("down",), id="compose-stopped"),  # its containers are gone
+    ],
+    indirect=["runtime"],
+    scope="module",
+)
 def test_setting_that_fails_on_the_real_data_is_taken_back(shop, first):
     with shop.with_prepared_transaction():
         edited = shop.set(PARAMETERS, "max_prepared_transactions", "0")

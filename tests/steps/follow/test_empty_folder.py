@@ -21,6 +21,7 @@ from tests import support
 from tests.conftest import require_compose
 from tests.core.compose import stacks
 from tests.journeys.owner import Shell
+from tests.polling import poll
 from tests.steps.file_sync.folders import rights
 from tests.steps.follow.pair import ssh_to_here
 from tests.steps.follow.removal import remove_all
@@ -178,7 +179,7 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
     cluster = Cluster.of(load(find(second.folder)))
     containers.sync_now(cluster, NO_PROGRESS)
     assert "./web.env" in second.haop("promote", "--dry-run")
-    wait_until(lambda: "./web.env" in first.haop("status"), deadline=30, waiting_for="the follower's report")
+    poll(lambda: "./web.env" in first.haop("status"), deadline=30, waiting_for="the follower's report")
     assert "password that web has in URL" in second.haop("drill", "follower", code=3)
 
     stacks.docker("kill", stacks.container(Cluster.of(load(find(first.folder))), "guard"))
