@@ -78,5 +78,6 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
             program = ("nice", "-n", "19", sys.executable, *PROGRAM, str(folder))
             with tolerated("the scheduled offsite drill did not run"):
-                for _ in programs.stream(program, _LOG.warning, environment=process.inherited_environment()):
-                    pass
+                output = programs.stream(program, _LOG.warning, environment=process.inherited_environment())
+                if result := b"".join(output).decode(errors="replace").strip():
+                    _LOG.info("%s", result)

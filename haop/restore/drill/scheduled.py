@@ -15,12 +15,12 @@ from haop.core.cluster import Cluster
 from haop.core.project import load_for_guard
 from haop.errors import HaopError
 from haop.restore.drill import run, schedule, summary
-from haop.restore.drill.records import DRILL_ACCESS
+from haop.restore.drill.records import DRILL_ACCESS, OffsiteReport
 from haop.system.progress import NO_PROGRESS
 
 
-def run_if_due(cluster: Cluster) -> str | None:
-    """Run the drill, and return a line for the log; None if it is not due, or the first upload is not complete."""
+def run_if_due(cluster: Cluster) -> OffsiteReport | None:
+    """Run the drill, and return its report; None if it is not due, or the first upload is not complete."""
     project = cluster.project
     if not schedule.is_due_for(project):
         return None
@@ -30,10 +30,9 @@ def run_if_due(cluster: Cluster) -> str | None:
     is_first = not last or last.store != store_digest(project)
     try:
         occasion = run.Occasion(is_scheduled=True, awaits_upload=is_first)
-        report = run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS)
+        return run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS)
     except run.NotUploaded:
         return None
-    return "; ".join(filter(None, (f"offsite drill: {summary.headline(report)}", report.caveat, *report.problems)))
 
 
 def awaits_snapshot(task: Task) -> bool:
@@ -52,10 +51,12 @@ def _exit_with_input() -> None:
 def main(folder: Path) -> None:
     threading.Thread(target=_exit_with_input, daemon=True).start()
     try:
-        line = run_if_due(Cluster.of(replace(load_for_guard(folder), uses_folder=False)))
+        report = run_if_due(Cluster.of(replace(load_for_guard(folder), uses_folder=False)))
     except (HaopError, OSError) as error:
         sys.exit(str(error))
-    sys.stderr.write(f"{line}\n" if line else "")
+    if report:
+        line = "; ".join(filter(None, (f"offsite drill: {summary.headline(report)}", report.caveat, *report.problems)))
+        (sys.stderr if report.problems else sys.stdout).write(f"{line}\n")  # the guard logs stderr as a warning
 
 
 if __name__ == "__main__":
