@@ -27,10 +27,11 @@ from haop.system.tolerance import tolerated
 _SAME = timedelta(minutes=10)  # spans of two repositories that differ by less
 
 
-def health(cluster: Cluster, name: str | None = None) -> Health:
+def health(cluster: Cluster, name: str | None = None, *, asks_primary: bool = True) -> Health:
     """Return the status that a backup service reports of itself, by default that of the first running service.
 
-    It needs no listing of the files.
+    It needs no listing of the files. With `asks_primary`, the service first confirms an archive that it has not just
+    confirmed.
 
     Raises:
         HaopError: backups are not configured, or the service does not answer.
@@ -39,7 +40,7 @@ def health(cluster: Cluster, name: str | None = None) -> Health:
     service = next((each for each in services if each.name == name), services[0])
     answers = {} if cluster.backup_answers is None else cluster.backup_answers
     if service.name not in answers:
-        answers[service.name] = service.run("health")
+        answers[service.name] = service.run("health") if asks_primary else service.run("health", "checked")
     found = repository.parse_health(answers[service.name].splitlines())
     if Offsite.name in cluster.project.spec.sidecars:
         return found

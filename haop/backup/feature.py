@@ -221,7 +221,8 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
             ),
         )
     try:
-        found = commands.health(cluster, name)
+        # An idle container is asked each time, and that timeout would delay the alert of a frozen server.
+        found = commands.health(cluster, name, asks_primary=cluster.deployment.manages_nodes or bool(status.primary))
     except HaopError as error:
         yield Finding(
             code="backup-unknown",

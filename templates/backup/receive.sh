@@ -120,7 +120,7 @@ advance_slot() {
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
 watch_folder() {  # also stops it when this script has exited, the disk has no room, or it has to reconnect
     # shellcheck disable=SC3013,SC2094 # dash and BusyBox have -ef, which starts no program and writes nothing
-    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && { is_idle || has_room 2>/dev/null; } && ! must_reconnect; do
+    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && keeps_room && ! must_reconnect; do
         read -r _ || sleep 1 >/dev/null 2>&1 7<&-
     done 7<"$wal" || true
     kill "$receiver"
@@ -233,13 +233,13 @@ has_records() (
     ln -s "$wal/$name.partial" "$links/$name" && "${bin}pg_waldump" --quiet --path "$links" --start "$1" --end "$2" "$name"
 )
 
-repeat_tend() {  # every ten seconds; each minute while the server is idle
-    skipped=0
+repeat_tend() {  # every ten seconds; while the server is idle, only when the schedule is due
+    turns=0
     while sleep 10 && script_is_running; do
-        skipped=$((skipped + 1))
-        if [ "$skipped" -lt 6 ] && is_idle && [ -e "$repository/checked" ]; then continue; fi
-        skipped=0
+        turns=$((turns + 1))
+        if [ "$turns" -lt 6 ] && is_idle && [ -e "$repository/checked" ]; then continue; fi
         sh "$0" tend || true
+        if [ -e "$ran_schedule" ]; then turns=0 && rm -f "$ran_schedule"; fi
     done
 }
 

@@ -22,10 +22,12 @@ write_file() {
 # Prints the KiB that haop may still use on the disk of a folder, and the size of that disk. For the user's own server a
 # tenth stays free, 2 GiB at most. That holds on every disk: datasets and subvolumes share space without sharing a device.
 disk_space() {
-    df -Pk "$1" | awk -v reserves="$unmanaged" 'NR == 2 {
-        free = $4 - (reserves == "" ? 0 : $2 < 20971520 ? $2 / 10 : 2097152)
-        printf "%.0f %s\n", (free > 0 ? free : 0), $2
-    }'
+    { read -r _ && read -r _ disk_size _ disk_free _; } <<DF || return 0
+$(df -Pk "$1")
+DF
+    case $disk_size$disk_free in *[!0-9]*) disk_size=${disk_size%%[!0-9]*} disk_free=0 ;; esac
+    if [ "$unmanaged" ]; then disk_free=$((disk_free - (disk_size < 20971520 ? disk_size / 10 : 2097152))); fi
+    echo "$((disk_free > 0 ? disk_free : 0)) $((disk_size))"
 }
 
 append() { { cat "$1" 2>/dev/null || true; printf '%s\n' "$2"; } | write_file "$1"; }  # file, line

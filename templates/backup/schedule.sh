@@ -89,6 +89,7 @@ has_other_settings() {  # than this backup
 run_schedule() {
     if is_recent "$repository/checked" 1 || ! lock_backups; then return; fi
     touch "$repository/checked"
+    note_schedule
     if [ -z "$HAOP_TIMES" ] || is_recent "$repository/failed" 10; then record_gap || true; fi  # else `take` does
     if is_recent "$repository/failed" 10; then return; fi
     restorable=${HAOP_TIMES:+$(newest_restorable)}

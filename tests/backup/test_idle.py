@@ -21,7 +21,7 @@ class Service(Backups):
         (self.home / "names" / "state").write_text("file 1 0/1000100 0/1000100 0\n")
 
     def run(self, command):
-        files = f"idle={self._secrets}/idle last_write={self._secrets}/last_write"
+        files = f"idle={self._secrets}/idle last_write={self._secrets}/last_write ran_schedule={self._secrets}/ran"
         server = "is_current() { echo asked; timeline=1 written=0/1000100; }; record_names() { :; }"
         return super().run(f"unmanaged=yes size=1 {files}; {server}; run_schedule() {{ echo schedule; }}; {command}")
 
@@ -60,6 +60,25 @@ def test_server_is_idle_until_a_minute_before_its_names_are_due(folder, seconds,
     (service.home / "names" / "state").write_text(f"file 1 0/1000000 0/1000000 {time.time() + seconds:.0f}\n")
     service.run("tend; tend")
     assert service.is_idle() is is_idle
+
+
+@pytest.mark.parametrize(
+    ("gigabytes", "meanwhile", "seconds"),
+    [(1, ":", 1), (14, ":", 3), (900, ":", 10), (900, 'touch -d @1 "$wal"/*.partial', 1)],
+)
+def test_full_disk_of_an_idle_server_is_noticed_before_it_could_be_written_full(folder, gigabytes, meanwhile, seconds):
+    service = Service(folder)
+    service.run("tend; tend")
+    fills = f"FREE={gigabytes * 10**6}; keeps_room; FREE=0; {meanwhile}"
+    assert service.run(f"{fills}; n=1; while keeps_room; do n=$((n + 1)); done; echo $n") == [str(seconds)]
+
+
+def test_schedule_keeps_its_minute_when_the_server_becomes_idle(folder):
+    service = Service(folder)
+    (service.home / "checked").touch()
+    clock = "at=0; sleep() { at=$((at + $1)); [ $at -le 150 ]; }; is_idle() { [ $at -gt 50 ]; }"
+    tend = "last=-60; sh() { echo $at; if [ $((at - last)) -ge 60 ]; then last=$at; note_schedule; fi; }"
+    assert service.run(f"{clock}; {tend}; repeat_tend") == ["10", "20", "30", "40", "50", "70", "130"]
 
 
 def test_ticks_need_no_sleep(folder):
