@@ -27,17 +27,11 @@ start_keepalive() {
     trap 'kill "$ticker"' EXIT
 }
 
-# Prints a line every so many seconds, until nobody reads. A loop that waits for these lines starts no program, which is most
-# of what an idle service costs. Only bash and BusyBox can do that, so the reader sleeps if the lines end.
-print_ticks() {  # seconds; replaces its shell
-    # shellcheck disable=SC2016 # for that shell
-    exec "$(command -v bash || echo sh)" -c 'exec 3<> <(:) && while read -r -t "$0" _ <&3; [ "$?" -ne 2 ] && echo; do :; done' "$1" 2>/dev/null
-}
-
 # A time in the future is not recent: after a wrong clock, periodic work would wait until then.
+# shellcheck disable=SC3028 # BusyBox and bash know the time without a program
 is_recent() {  # a file, minutes
     [ -e "$1" ] && changed_at=$(stat -c %Y "$1" 2>/dev/null) || return 1
-    set -- "$(($(date +%s) - changed_at))" "$(($2 * 60))"
+    set -- "$((${EPOCHSECONDS:-$(date +%s)} - changed_at))" "$(($2 * 60))"
     [ "$1" -lt "$2" ] && [ "$1" -gt -600 ]  # a file server's clock may be a little ahead
 }
 

@@ -1,15 +1,23 @@
 # --- Base backups, and the small files at the top of the repository.
 
-copy_backups() {  # the newest backup goes first, with its parents: until it has arrived, nothing may be restorable
+copy_backups() {
     if has_new_backup; then outdate_line; fi  # it builds on its parents, the WAL, and the files at the top
     refresh_listing backups && refresh_listing wal || return 1
+    set -- "$state"/uploaded.*
+    if [ -e "$1" ]; then set -- "$@" "$state/copied"; fi  # such a backup waits for its WAL
+    unless_unchanged copy_missing_backups "$@" "$repository/backups" "$repository"/backups/* "$repository/wal" "$repository"/abandoned/* \
+        "$state/stored.backups" "$state/stored.wal" "$state/incomplete" "$state/abandoned" || return 1
+    review_line
+    prune_store && write_status backups "$stored_backup"
+}
+
+copy_missing_backups() {  # the newest goes first, with its parents: until it has arrived, nothing may be restorable
     newest=$(newest_usable_backup)
     for id in $(parents_of "$newest"); do copy_backup parent || return 1; done
     for id in $newest; do copy_backup || return 1; done
     copy_old_wal && copy_abandoned_wal || return 1
     for id in $(local_backups); do copy_backup || return 1; done
-    review_line
-    prune_store && write_status backups "$(newest_stored_backup)"
+    stored_backup=$(newest_stored_backup)
 }
 
 has_new_backup() {  # since the last call; starts no program
@@ -143,9 +151,16 @@ has_arrived() {
     [ -z "${HAOP_SFTP:-}" ] && with_listing read_listing backups && grep -q "^$object " "$state/stored.backups"
 }
 
-copy_metadata() {  # $state/metadata has the stored objects, to compare with
+copy_metadata() {
     refresh_listing . || return 1
     if [ -f "$state/top.unchecked" ]; then store_writer && store_own_identifier && rm "$state/top.unchecked" || return 1; fi
+    set -- "$state/stored.." "$state/metadata"
+    rest="$metadata|"
+    while [ "$rest" ]; do set -- "$@" "$repository/${rest%%|*}" && rest=${rest#*|}; done
+    unless_unchanged copy_changed_metadata "$@"
+}
+
+copy_changed_metadata() {  # $state/metadata has the stored objects, to compare with
     newest_revisions . | awk -v names="^($metadata)\$" '$1 ~ names { print $1, $2 }' >"$state/metadata.stored"
     if [ ! -d "$state/metadata" ]; then
         mkdir "$state/metadata"

@@ -1,7 +1,9 @@
 # --- The applied haop.toml, .env and certificates, for `haop restore machine`. Each version is an object of the line,
 # configuration/NUMBER-DIGEST.json, and the highest number counts. The service has the file only with the owner's consent.
 
-copy_configuration() {
+copy_configuration() { unless_unchanged copy_changed_configuration "$HAOP_SECRETS/configuration.json" "$state/backups.configuration"; }
+
+copy_changed_configuration() {
     # A version without files says that the earlier ones are outdated, as after a move to several hosts.
     if [ -e "$HAOP_SECRETS/configuration.json" ]; then cat "$HAOP_SECRETS/configuration.json"; else echo '{}'; fi >"$state/configuration" || return 1
     digest=$(sha256sum <"$state/configuration" | cut -c -16)

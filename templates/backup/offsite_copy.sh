@@ -2,6 +2,7 @@
 
 serve() {
     trap 'trap "" TERM; kill 0; exit 0' INT TERM
+    open_timer
     while :; do
         repeat_each_minute choose_line
         repeat_each_minute copy_backups &
@@ -35,7 +36,7 @@ copy_changes() {
     write_status copied "$copied_until" || true
     if [ "$archived" != "$copied_position" ]; then write_status position "$archived" && copied_position=$archived; fi
     if [ "$archived_at" ]; then write_status complete "$archived_at" || true; fi
-    rm -f "$repository/offsite.failed-copy_wal"  # before format 10
+    remove_status failed-copy_wal  # before format 10
     if [ -f "$state/awaits_wal" ]; then rm -f "$state/awaits_wal" "$state/paused.copy_backups"; fi
     if [ "$said" ]; then rm -f "$state"/paused.*; fi  # the store answers again
 }
@@ -43,7 +44,8 @@ copy_changes() {
 repeat_each_minute() {  # a function; returns when the line is lost
     said='' failing='' failures=0
     until [ -f "$state/lost" ]; do
-        begun=$(date +%s)
+        # shellcheck disable=SC3028 # see is_recent
+        begun=${EPOCHSECONDS:-$(date +%s)}
         : >"$state/paused.$1"
         read_clock
         due=$((centiseconds + 6000))
@@ -53,7 +55,7 @@ repeat_each_minute() {  # a function; returns when the line is lost
         elif "$1" 2>"$state/$1.errors"; then
             if [ "$said" ]; then log_line LOG "$1: works again"; fi
             said='' failures=0
-            rm -f "$repository/offsite.failed-$1"
+            remove_status "failed-$1"
             if [ "$1" = choose_line ]; then rm -f "$repository/offsite.failed-require_own_store"; return; fi
         else
             reason=$(rclone_error "$state/$1.errors")
@@ -63,10 +65,31 @@ repeat_each_minute() {  # a function; returns when the line is lost
             read_clock
             due=$((centiseconds + 100 * $(retry_delay "$1" "$failures")))
         fi
-        { print_ticks 2 & } | while read_clock && [ "$centiseconds" -lt "$due" ] && [ -f "$state/paused.$1" ] && [ ! -f "$state/lost" ]; do
-            read -r _ || sleep 2
-        done
+        while read_clock && [ "$centiseconds" -lt "$due" ] && [ -f "$state/paused.$1" ] && [ ! -f "$state/lost" ]; do pause_for 2; done
     done
+}
+
+# BusyBox and bash wait without starting a program, if they read with a timeout from a pipe that nobody writes to.
+# shellcheck disable=SC3045 # this tests whether the shell has the option
+open_timer() {
+    has_timer=
+    if ! { echo | read -r -t 5 _ && mkfifo "$state/timer"; } 2>/dev/null; then return; fi
+    exec 8<>"$state/timer"
+    rm "$state/timer"
+    has_timer=yes
+}
+
+# shellcheck disable=SC3045 # see open_timer
+pause_for() { if [ "$has_timer" ]; then read -r -t "$1" _ <&8 || true; else sleep "$1"; fi; }  # seconds
+
+# Skips a function whose files are as at its last two successes. One is not enough: times of files may have whole seconds.
+unless_unchanged() {  # a function, all files and folders that it reads
+    set -- "$1" "$(shift && stat -L -c '%n %i %s %y %z' "$@" 2>/dev/null)"
+    eval "seen_before=\${seen_by_$1:-}"
+    # shellcheck disable=SC2154 # eval has set it
+    if [ "$2" ] && [ "$seen_before" = "twice $2" ]; then return; fi
+    if [ "$seen_before" = "once $2" ]; then set -- "$1" "twice $2"; else set -- "$1" "once $2"; fi
+    "$1" && eval "seen_by_$1=\$2"
 }
 
 retry_delay() {  # a function, its failures in a row: prints seconds
@@ -76,6 +99,8 @@ retry_delay() {  # a function, its failures in a row: prints seconds
     esac
     echo "$((delay << ($2 > 5 ? 5 : $2 - 1)))"
 }
+
+remove_status() { if [ -e "$repository/offsite.$1" ]; then rm -f "$repository/offsite.$1"; fi; }  # a file suffix
 
 write_status() {  # a file suffix, a text, maybe another repository. Follows no symbolic link: the folder belongs to another user
     new=${3:-$repository}/.offsite-$1

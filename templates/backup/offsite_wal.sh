@@ -30,7 +30,10 @@ without_stored() {  # prints the names of the input that the store does not have
 copy_wal() {
     copied_until=$(date +%s)
     read_archived
-    if ! { refresh_listing wal && find_new_wal && upload_new_wal; }; then
+    set -- "$repository/wal" "$repository"/wal/*.partial "$state/stored.wal" "$state"/sent.*
+    if ! { refresh_listing wal && unless_unchanged find_new_wal "$@" && upload_new_wal; }; then
+        # shellcheck disable=SC2034 # see unless_unchanged
+        seen_by_find_new_wal=
         rm -f "$state/announced" "$state/unchanged"  # the next attempt has to write, even if no WAL is new
         return 1
     fi

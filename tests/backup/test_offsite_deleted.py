@@ -186,3 +186,24 @@ def test_a_day_with_a_commit_each_minute_stays_within_6000_requests(first, store
     print(dict(counts), counts.total())
     assert min(counts.values()) > 0
     assert counts.total() <= 6000 - 24 * 28  # with a snapshot of the files each hour
+
+
+def test_idle_minutes_read_no_listing_and_miss_no_change(first, store):
+    idle_minutes = " && ".join([MINUTE] * 4)
+    first.run(idle_minutes)
+    first.run(f'(sort() {{ : >"$state/sorted"; }} && {MINUTE} && test ! -e "$state/sorted")')
+
+    def uploads_after(change):
+        first.run(idle_minutes)
+        change()
+        return methods(store, first, MINUTE).count("PUT")
+
+    partial = f"wal/{segment(3)}.partial"
+    assert uploads_after(lambda: first.put(partial, (first.home / partial).read_bytes().rstrip(b"\0") + b"more")) == 1
+    first.assert_wal_is_stored()
+    assert uploads_after(lambda: first.put("README.txt", "HOW TO RESTORE\n")) == 1
+    assert uploads_after(lambda: first.put("../secrets/configuration.json", '{"haop.TOML": ""}')) == 1
+    assert uploads_after(lambda: first.put(f"backups/{FIRST}.keep", "")) == 1
+    assert uploads_after(lambda: first.put(f"abandoned/{SECOND}-lost/{segment(9)}", wal(10))) == 1
+    assert uploads_after(lambda: first.run(f"rclone delete closed:wal --include '{segment(2)}*' && {SIX_HOURS}")) > 1
+    first.assert_wal_is_stored()
