@@ -21,7 +21,7 @@ from haop.backup.repository import Health
 from haop.clients.postgres import examine, observe, stats
 from haop.clients.postgres.connection import BoundedConnection, Unanswered, open_session, statement_failure
 from haop.clients.postgres.stats import ServerStats
-from haop.core.cluster import Cluster, certificate_expiry, hazards
+from haop.core.cluster import Cluster, certificate_expiry, hazards, trends
 from haop.core.engines import blindness
 from haop.core.operations import status
 from haop.core.operations.status import Assessment
@@ -277,10 +277,11 @@ def _standing(contact: Contact | None) -> tuple[object, ...]:
 
 
 class Sampler:
-    """Takes snapshots of one cluster."""
+    """Takes snapshots of one cluster. With `stores_trends`, its refreshes also store the samples of `trends`."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, *, stores_trends: bool = False) -> None:
+        self._cluster, self._stores_trends = cluster, stores_trends
+        self.trends_stored_at = -math.inf
         kind = _ServerConnection if cluster.deployment.manages_nodes else _BriefConnection
         self._connections = {node.name: kind(cluster, node.name) for node in cluster.project.spec.nodes}
         self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
@@ -431,10 +432,11 @@ class Sampler:
 
     def refresh_slow_metrics(self, topology: Topology | None = None) -> None:
         """Refresh the slow metrics for the next snapshot."""
-        with self._refresh_lock:
+        with self._refresh_lock, self._cluster.accounts.sessions.reusing():
             self._refresh_started_at, self._expected_in_refresh = time.monotonic(), self._expected()
             self._backup_answers.clear()
             try:
+                sampled = self._store_trends() if topology else {}  # a silent server would delay its own alert
                 found = self.assessment()
             except (HaopError, OSError):  # Docker may be restarting: keep the previous values
                 return
@@ -443,7 +445,7 @@ class Sampler:
                 backups = backup.health(replace(self._cluster, backup_answers=self._backup_answers))
             nodes = [node.name for node in found.status.reachable]
             before = self._slow.disks if self._slow else {}
-            measured = {name: self._cluster.runtime.disk(name) for name in nodes}
+            measured = {name: sampled.get(name) or self._cluster.runtime.disk(name) for name in nodes}
             disks = {**before, **{name: disk for name, disk in measured.items() if isinstance(disk, DiskFacts)}}
             expiries = certificate_expiry.examine(self._cluster)
             self._slow = SlowMetrics(
@@ -459,6 +461,14 @@ class Sampler:
             )
             self._refreshed_at, self._awaited_since = time.monotonic(), None
 
+    def _store_trends(self) -> Mapping[str, DiskFacts]:
+        """Store a sample if one is due, and return its disks. That saves a login, and a program in the container."""
+        now = self._refresh_started_at
+        if not self._stores_trends or now - self.trends_stored_at < scaled(trends.INTERVAL_SECONDS):
+            return {}
+        self.trends_stored_at = now
+        return trends.sample(self._cluster).disks
+
     def is_upgrading(self, found: Assessment) -> bool:
         return any(finding.code == "upgrade-running" for finding in found.findings)
 
@@ -468,10 +478,10 @@ class Sampler:
         What cannot be examined is a finding or keeps its last ones, because a missing finding counts as solved.
         """
         spec, login, observed = self._cluster.project.spec, self._cluster.accounts.admin, found.status
-        servers, gaps = {}, []
+        sessions, servers, gaps = self._cluster.accounts.sessions, {}, []
         for node in observed.reachable:
             try:
-                servers[node.name] = examine.server_facts(node.endpoint, login, spec.database)
+                servers[node.name] = examine.server_facts(node.endpoint, login, spec.database, sessions)
             except (HaopError, psycopg.Error) as error:
                 gaps.append(not_examined(f"the settings of {node.name}", one_line(str(error))))
         new = (

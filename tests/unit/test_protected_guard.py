@@ -6,11 +6,15 @@ from unittest.mock import Mock
 
 import pytest
 
+from haop.backup import commands, feature
 from haop.clients.docker import changes
+from haop.core.cluster import trends
 from haop.core.operations import init
 from haop.core.project import CONFIG, load_folder, rendering, toml_text
+from haop.errors import HaopError
+from haop.monitoring import snapshot
 from haop.steps.adoption import plan
-from haop.steps.protect import conversion, server
+from haop.steps.protect import conversion, guard, server
 from haop.steps.protect.records import Examination
 from tests.unit.samples.adoption import adoption
 from tests.unit.samples.protected import CONTAINER
@@ -44,6 +48,34 @@ def test_docker_is_asked_after_an_event_of_the_stack_or_fifteen_seconds_or_witho
     watched.follow_changes(threading.Event())
     examine_at(127, 128)
     assert asked == [101, 103, 119, 122, 124, 127, 128]
+
+
+@pytest.mark.parametrize(("primary", "command"), [("db", ("health",)), (None, ("health", "checked"))])
+def test_alert_of_a_silent_server_does_not_wait_for_the_backup_service_to_ask_it(monkeypatch, primary, command):
+    service = Mock(run=Mock(side_effect=HaopError("asked")))
+    monkeypatch.setattr(commands.BackupService, "all_of", lambda _: [service])
+    monkeypatch.setattr(feature, "_shares_disk", lambda *_: False)
+    cluster = Mock(deployment=CONTAINER.deployment, backup_answers=None)
+    with pytest.raises(HaopError, match="asked"):
+        list(feature._findings(cluster, Mock(primary=primary), "backup", Mock()))
+    assert service.run.call_args.args == command
+
+
+def test_trends_are_sampled_by_the_monitoring_each_minute_or_else_by_the_guard(monkeypatch):
+    monkeypatch.setattr(trends, "sample", sample := Mock())
+    monkeypatch.setattr(guard, "time", clock := Mock())
+    for module in (guard, snapshot):
+        monkeypatch.setattr(module, "scaled", float)
+    cluster = Mock(runtime=Mock(guard.ContainerRuntime, server=None), project=Mock(**{"spec.nodes": [Mock()]}))
+    watch = guard._ContainerWatch(cluster, Mock())
+    watch.sampler = sampler = snapshot.Sampler(cluster, stores_trends=True)
+    sampled = []
+    for at, step in ((0, "refresh"), (15, "refresh"), (62, "guard"), (63, "refresh"), (122, "guard"), (182, "guard")):
+        sample.reset_mock()
+        sampler._refresh_started_at = clock.monotonic.return_value = at
+        sampler._store_trends() if step == "refresh" else watch.sample_trends()
+        sampled += [at] * sample.called
+    assert sampled == [0, 63, 182]
 
 
 @pytest.mark.parametrize("adaptive", [None, True])

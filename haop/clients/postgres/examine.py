@@ -6,7 +6,7 @@ from typing import Any
 from psycopg.rows import dict_row
 
 from haop.clients.postgres import settings, stats
-from haop.clients.postgres.connection import BoundedConnection, Login, connected, query
+from haop.clients.postgres.connection import BoundedConnection, Login, Sessions, connected, query
 from haop.errors import ConnectionFailed
 from haop.model.diagnosis import HbaRule, ServerFacts
 from haop.model.service import Endpoint
@@ -15,14 +15,16 @@ from haop.system.clock import SYSTEM_CLOCK
 _SECONDS = 10.0
 
 
-def server_facts(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
+def server_facts(endpoint: Endpoint, login: Login, database: str, sessions: Sessions | None = None) -> ServerFacts:
     """Collect the facts for `haop doctor`, over one connection and a second one to the application's database.
+
+    The first may be an idle one of `sessions`.
 
     Raises:
         ConnectionFailed: the server did not answer.
     """
     with (
-        connected(endpoint, login, answer_seconds=_SECONDS) as connection,
+        (sessions or Sessions()).connected(endpoint, login, answer_seconds=_SECONDS) as connection,
         connection.cursor(row_factory=dict_row) as cursor,
     ):
         started, asked = SYSTEM_CLOCK.now(), SYSTEM_CLOCK.monotonic()

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Any
 
 from haop.clients.postgres import observe, stats
-from haop.clients.postgres.connection import Unanswered, connected
+from haop.clients.postgres.connection import Unanswered
 from haop.core.cluster import Cluster, certificate_expiry
 from haop.core.project import Project
 from haop.core.state.records.operations import TRENDS
@@ -127,8 +127,8 @@ def _parsed(stored: Mapping[str, Any]) -> Sample:
     )
 
 
-def sample(cluster: Cluster) -> None:
-    """Store a sample of the nodes' disks and counters; call it every `INTERVAL_SECONDS`.
+def sample(cluster: Cluster) -> Sample:
+    """Store and return a sample of the nodes' disks and counters; call it every `INTERVAL_SECONDS`.
 
     A node that is down is left out; a full disk loses the sample.
     """
@@ -149,11 +149,12 @@ def sample(cluster: Cluster) -> None:
     with suppress(OSError):
         if cluster.project.records.is_dir():  # a project that was deleted must not come back
             TRENDS.write(cluster.project, samples)
+    return new
 
 
 def _counters(cluster: Cluster, name: str) -> Counters | None:
     try:
-        with connected(cluster.runtime.endpoint(name), cluster.accounts.admin) as link:
+        with cluster.connected(name) as link:
             role, timeline = observe.role_and_timeline(link)
             found = stats.read(link, link.info.server_version // 10000)
     except Unanswered:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 _LOOK_SECONDS, _SESSION_SECONDS = 2.0, 30.0
 _RESUBSCRIBE_SECONDS = 30.0
+_LATE_SAMPLE = 1.2  # intervals; a refresh of the monitoring begins some seconds after it is due
 
 
 def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> None:
@@ -40,7 +41,7 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
         "container": watch.follow,
         "events": watch.follow_events,
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
-        "trends": partial(_sample_trends, cluster, until),
+        "trends": watch.sample_trends,
     }
     if any(sidecar.has_guard_threads for sidecar in cluster.project.spec.sidecars.values()):
         for feature in features(cluster.deployment):
@@ -48,7 +49,7 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
     if cluster.is_monitored:
         from haop.monitoring import of_guard, snapshot  # noqa: PLC0415 - it takes memory
 
-        watch.sampler = snapshot.Sampler(cluster)
+        watch.sampler = snapshot.Sampler(cluster, stores_trends=True)
         threads["monitoring"] = partial(of_guard.run, cluster, until.wait, watch.sampler)
     for name, work in threads.items():
         run_supervised(name, work, until, problems)
@@ -90,7 +91,9 @@ class _ContainerWatch:
         if not self._cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
             self._server.examine(again=True)
 
-
-def _sample_trends(cluster: Cluster, until: threading.Event) -> None:
-    trends.sample(cluster)
-    until.wait(scaled(trends.INTERVAL_SECONDS))
+    def sample_trends(self) -> None:
+        """Store a sample of the trends, unless the monitoring does."""
+        interval = scaled(trends.INTERVAL_SECONDS)
+        if not self.sampler or time.monotonic() - self.sampler.trends_stored_at > _LATE_SAMPLE * interval:
+            trends.sample(self._cluster)
+        self._until.wait(interval)
