@@ -6,7 +6,7 @@ Needs root and Docker on this machine's kernel; for an adopted stack also git's 
     stack     idle processor time and memory, and a page of Django's admin, beside a plain container
     commands  `adopt` with backups; then `up`, `doctor` and `status`
     kill      the write gap of a SIGKILL, beside repmgr
-    protect   the page, pgbench and idling of a protected container, beside a plain one; only with this checkout
+    protect   the page, pgbench and memory of a protected container, beside a plain one; only with this checkout
 """
 
 import argparse
@@ -93,12 +93,11 @@ def protected_beside_plain() -> None:
     with _new_stack("plain", (HAOP,)) as plain, _new_stack("protected", (HAOP,)) as protected:
         sides = protected, plain
         protected.protect()
-        (cpu, _), (plain_cpu, _) = idle(sides)
+        time.sleep(_QUIET_SECONDS + _IDLE_SECONDS)  # the guard loads its last modules within its first minute
         own = protected.groups(protected.cluster)
         cells: dict[str, float | Sequence[float]] = {
             "containers": len(own),
             "memory": statistics.median(_memory_samples(own)),
-            "cpu": (cpu, plain_cpu),
         }
         ours, theirs = (Site(side.address()) for side in sides)
         for row, reconnect in {"page-kept": False, "page": True}.items():

@@ -127,7 +127,6 @@ TABLES = {
             "writes": ("the same for pgbench's writes", _INTERVAL),
             "containers": ("idle: haop's running containers", "{:.0f}"),
             "memory": ("idle: the memory of haop's containers", "{:.0f} MiB"),
-            "cpu": ("idle share of a core: haop with the database; the plain container", "{:.1f} %; {:.1f} %"),
         },
         unshown=("page", "reads", "writes", "memory"),
     ),

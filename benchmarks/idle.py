@@ -7,6 +7,7 @@ Needs root, git's history, and Docker on this machine's kernel.
 """
 
 import argparse
+import json
 import logging
 import os
 import subprocess
@@ -14,6 +15,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -29,7 +31,8 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
 from tests.releases import versions
 
-_SETTLE_SECONDS, _IDLE_SECONDS = 150, 300  # a new server writes some WAL by itself, and that has to be uploaded
+_AUTOVACUUM_SECONDS, _UPLOAD_SECONDS, _IDLE_SECONDS = 75, 180, 300
+_AT_ONCE = 3
 _ARCHIVED = """SELECT count(*) FROM pg_stat_replication
     WHERE application_name = 'haop_archive' AND write_lsn >= pg_current_wal_flush_lsn()"""
 
@@ -46,13 +49,8 @@ def main() -> None:
         release = everything.enter_context(versions.released(versions.LAST))
         pythons = {"plain": sys.executable, "release": release.python}
         pythons |= {f"checkout{number}": sys.executable for number in range(options.stacks)}
-        sides = {}
-        for name, python in pythons.items():
-            folder = everything.enter_context(support.folder()) / f"idle{os.getpid()}{name}"
-            sides[name] = everything.enter_context(stack.running(folder, (python, "-P", "-m", "haop")))
-            if name != "plain":
-                protect(sides[name], store, inbox)
-        time.sleep(_SETTLE_SECONDS)
+        sides = everything.enter_context(_stacks(pythons, store, inbox, shares_network=options.stacks > 1))
+        settle([*sides.values()], min(1, options.seconds / _IDLE_SECONDS))
         shares = idle(sides, options.seconds)
         del sides["plain"]
         verify([*sides.values()], inbox)
@@ -72,16 +70,43 @@ def main() -> None:
         record("idle", "checkout", cells["checkout0"])
 
 
+@contextmanager
+def _stacks(
+    pythons: Mapping[str, str], store: Store, inbox: "Inbox", *, shares_network: bool
+) -> Iterator[dict[str, Stack]]:
+    """Run a stack for each Python, and protect all but the plain one. Some are made at once: each waits much."""
+    contexts = {name: ExitStack() for name in pythons}
+
+    def make(name: str) -> Stack:
+        folder = contexts[name].enter_context(support.folder()) / f"idle{os.getpid()}{name}"
+        haop = pythons[name], "-P", "-m", "haop"
+        side = contexts[name].enter_context(stack.running(folder, haop, shares_network=shares_network))
+        if name != "plain":
+            protect(side, store, inbox)
+        print(f"{side.name} runs", flush=True)
+        return side
+
+    try:
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            sides = dict(zip(pythons, pool.map(make, pythons), strict=True))
+        yield sides
+    finally:
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            list(pool.map(ExitStack.close, contexts.values()))
+
+
 class Inbox(ThreadingHTTPServer):
-    """Receives the alerts; `first_at` has for each path the time of its first one."""
+    """Receives the alerts; `first_at` has for each path the time of the first one about a stopped database."""
 
     def __init__(self) -> None:
         first_at = self.first_at = dict[str, float]()
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                self.rfile.read(int(self.headers["Content-Length"]))
-                first_at.setdefault(self.path, time.monotonic())
+                title = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["title"]
+                print(f"alert: {title}", flush=True)
+                if "does not answer" in title:
+                    first_at.setdefault(self.path, time.monotonic())
                 self.send_response(204)
                 self.end_headers()
 
@@ -105,6 +130,18 @@ def protect(side: Stack, store: Store, inbox: Inbox) -> None:
     offsite = f'[offsite]\nstore = "s3://{BUCKET}/{side.name}"\nendpoint = "{store.url}"\nregion = "us-east-1"'
     keys = f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=benchmark"
     side.protect(f"json://127.0.0.1:{inbox.server_port}/{side.name}", config=offsite, env=keys)
+
+
+def settle(sides: Sequence[Stack], share: float) -> None:
+    """Wait until the servers are idle, or for a share of that time.
+
+    A new server writes WAL by itself: autovacuum analyses its catalogues, and that causes one more checkpoint.
+    """
+    time.sleep(share * _AUTOVACUUM_SECONDS)
+    for side in sides:
+        with psycopg.connect(side.conninfo, autocommit=True) as link:
+            link.execute("CHECKPOINT")
+    time.sleep(share * _UPLOAD_SECONDS)
 
 
 def idle(sides: Mapping[str, Stack], seconds: int) -> dict[str, dict[str, float]]:

@@ -21,14 +21,14 @@ _FILE = """\
 services:
   db:
     image: postgres:{major}
-    restart: always
+    restart: always{network}
     environment: {{POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
     ports: ["127.0.0.1:{port}:5432"]
     volumes: ["data:{data}"]
     healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 10s, retries: 30}}
   app:
     image: postgres:{major}
-    init: true
+    init: true{network}
     entrypoint: [sleep, infinity]
     environment: {{PGHOST: db, PGUSER: shop, PGPASSWORD: secret}}
 volumes: {{data: {{}}}}
@@ -36,16 +36,20 @@ volumes: {{data: {{}}}}
 
 
 class Stack:
-    """A database, and a container that stands for the application."""
+    """A database, and a container that stands for the application.
 
-    def __init__(self, folder: Path, haop: Sequence[str]) -> None:
+    With `shares_network` both are in Docker's default bridge: Docker has addresses for only about 30 networks.
+    """
+
+    def __init__(self, folder: Path, haop: Sequence[str], *, shares_network: bool = False) -> None:
         self.haop = haop
         self.folder, self.name = folder, folder.name
         self.cluster = f"{self.name}-ha"
         port = support.free_ports(1)
         self.conninfo = f"host=127.0.0.1 port={port} user=shop password=secret connect_timeout=5"
         folder.mkdir(mode=0o755)
-        (folder / "compose.yaml").write_text(_FILE.format(major=MAJOR, port=port, data=_DATA))
+        network = "\n    network_mode: bridge" if shares_network else ""
+        (folder / "compose.yaml").write_text(_FILE.format(major=MAJOR, port=port, data=_DATA, network=network))
 
     def run(self, *argv: str) -> str:
         done = subprocess.run(argv, cwd=self.folder, capture_output=True, text=True, check=False)
@@ -107,8 +111,8 @@ class Stack:
 
 
 @contextmanager
-def running(folder: Path, haop: Sequence[str] = (HAOP,)) -> Iterator[Stack]:
-    stack = Stack(folder, haop)
+def running(folder: Path, haop: Sequence[str] = (HAOP,), *, shares_network: bool = False) -> Iterator[Stack]:
+    stack = Stack(folder, haop, shares_network=shares_network)
     try:
         stack.run("docker", "compose", "up", "--detach")
         wait_until(stack.answers, deadline=600, pause=0.5, waiting_for=f"{stack.name} to answer")
