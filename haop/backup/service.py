@@ -270,12 +270,14 @@ class OffsiteStore:
         """
         return repository.parse_lineages(self._run("list").splitlines())
 
-    def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = ()) -> None:
+    def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = (), *, is_shared: bool = False) -> None:
         """Download backups, and the WAL from `segment` on, into the repository.
 
         The repository's files of another lineage are deleted; each `haop restore cluster` begins a new lineage.
+        `is_shared`: the backup service may read the first backup while it arrives.
         """
-        self._run("fetch", lineage.name, segment, *backups)
+        command = ("fetch_shared", backups[0]) if is_shared else ("fetch",)
+        self._run(*command, lineage.name, segment, *backups)
 
     def fetch_rest(self, lineage: Lineage, segment: str) -> None:
         """Download a lineage's remaining backups, and its WAL before `segment`, into the repository."""

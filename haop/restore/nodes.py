@@ -28,6 +28,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.restore import sequences
 from haop.restore.cluster import node_to_restore, require_hosts
+from haop.restore.early_unpack import EarlyUnpack
 from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
 from haop.restore.origin import Origin, local_lineages, preview
 from haop.restore.preflight import Preflight
@@ -181,11 +182,13 @@ def _restore_first_node(
     node = node_to_restore(service, cluster.project.spec.nodes[0].name)
     with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
         store, source = _start_reading(service, request.source, is_for_store=hooks.is_for_store)
-        origin = Origin(service, store, operator)
+        early = EarlyUnpack(service, node)
+        origin = Origin(service, store, operator, early)
         with _with_offsite_hint(cluster, offered=store is None), ExitStack() as until_switch:
-            recovery = origin.recovery(source)
-            checks.check_plan(cluster, recovery, node)
-            checks.confirm()
+            with early.discarded_on_error():
+                recovery = origin.recovery(source)
+                checks.check_plan(cluster, recovery, node)
+                checks.confirm()
             if not hooks.fit:
                 origin.begin_configuration()
             until_switch.enter_context(alongside(partial(_prepare_start, cluster)))

@@ -1,6 +1,7 @@
 """The repository or offsite store from which a cluster without data is restored."""
 
 from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -15,6 +16,7 @@ from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.restore import concurrent_timelines
 from haop.restore import lineage as lineages
+from haop.restore.early_unpack import EarlyUnpack
 from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
@@ -29,12 +31,15 @@ _LAST_SEGMENTS = 8  # segments to scan for the last commit of a lineage
 class Origin:
     """The repository or offsite store from which a new cluster is restored."""
 
-    def __init__(self, service: BackupService, store: OffsiteStore | None, operator: Operator) -> None:
+    def __init__(
+        self, service: BackupService, store: OffsiteStore | None, operator: Operator, early: EarlyUnpack | None = None
+    ) -> None:
         """Prepare to read the offsite store, or without a store the service's repository.
 
-        With a store, the service's repository starts empty, and the needed files are fetched into it.
+        With a store, the service's repository starts empty, and the needed files are fetched into it. `early`
+        then unpacks the full backup during its download.
         """
-        self._service, self._store, self._operator = service, store, operator
+        self._service, self._store, self._operator, self._early = service, store, operator, early
         self._postgres = service.cluster.project.spec.postgres
         self._lineage: Lineage | None = None
         self._fetched: str | None = None  # the first segment
@@ -140,14 +145,17 @@ class Origin:
 
     def _recover(self, content: Repository, source: Source) -> Recovery:
         def fetch(backup: Backup, first_segment: tuple[int, int]) -> None:
-            self._fetch(content.name(*first_segment), content.chain(backup))
+            with ExitStack() as stack:
+                early = self._early if self._store else None
+                is_shared = stack.enter_context(early.beside_download(content, backup)) if early else False
+                self._fetch(content.name(*first_segment), content.chain(backup), is_shared=is_shared)
 
         with self._operator.step("fetch a backup, and read its WAL" if self._store else "read the WAL"):
             return Recovery(self._service, content, source.target, accept_loss=source.accept_loss, fetch=fetch)
 
-    def _fetch(self, segment: str, backups: Sequence[str] = ()) -> None:
+    def _fetch(self, segment: str, backups: Sequence[str] = (), *, is_shared: bool = False) -> None:
         if self._store and self._lineage:
-            self._store.fetch(self._lineage, segment, backups)
+            self._store.fetch(self._lineage, segment, backups, is_shared=is_shared)
             first = self._fetched or segment
             self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
 

@@ -1,6 +1,7 @@
 # --- Reading the store. In a versioned bucket that includes deleted files: an intruder cannot destroy versions under object lock.
 
 kept_listing=$state/listing.tar is_kept='' vanished=''  # in the service's folder, which outlasts a command
+shared_backup='' shared_archive=''
 
 prepare_command() {
     start_keepalive
@@ -149,6 +150,7 @@ download() {  # a folder, in which the files get their names
     mkdir -p "$1"
     if [ ! -s "$state/sources" ]; then return; fi
     rclone copy closed: "$1" --files-from-raw "$state/sources" </dev/null 2>"$state/errors" || refuse_unreadable
+    if [ "$shared_archive" ] && [ ! -s "$shared_archive" ]; then rm -f "$shared_archive"; fi  # the store has not given it
     if [ "$is_kept" ]; then  # a cluster that still runs may have replaced or pruned objects since that listing
         while read -r object; do if [ ! -f "$1/$object" ]; then vanished=yes; fi; done <"$state/sources"
         if [ "$vanished" ]; then return; fi
@@ -229,6 +231,28 @@ fetch() {  # line, the name of a segment, IDs
     done
 }
 
+fetch_shared() {  # the ID of a full backup, and the arguments of fetch
+    shared_backup=$1
+    shift
+    trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$state" "$repository"/.fetch.*' EXIT
+    export RCLONE_INPLACE=true  # into the file of share_archive
+    fetch "$@"
+}
+
+# Creates the empty archive, which only the repository's owner may read, and links it as .fetch.ID.zst for unpack_early. The
+# link goes when the download has ended. Without hard links, the backup is unpacked afterwards.
+share_archive() {
+    read -r name object bytes _ <<ARCHIVE
+$(grep -E "^${prefix}backups/$shared_backup/base[.]tar[.](zst|gz) " "$state/missing")
+ARCHIVE
+    if [ "${bytes:-0}" -le 0 ]; then return; fi
+    shared_archive=$repository/.fetch/$object
+    mkdir -p "${shared_archive%/*}"
+    (set -C && : >"$shared_archive")
+    if [ "$(id -u)" = 0 ]; then chown -h "$(stat -c %u:%g "$repository")" "$shared_archive"; fi
+    ln -T "$shared_archive" "$repository/.fetch.$shared_backup.${name##*.}" 2>/dev/null || true
+}
+
 # Copies the files that `fetch` has skipped; deleted files only if they are younger than about twice the retention.
 fetch_rest() {  # line, that segment
     each=$1 from=$2
@@ -256,8 +280,10 @@ fetch_missing() {  # with "identifier": also that of the top of the store
     needed=$(awk '{ sum += $3 } END { printf "%.0f", sum / 1024 }' "$state/missing")
     free=$(df -Pk "$repository" | awk 'NR == 2 { print $4 }')
     if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
-    rm -rf "$repository/.fetch"
+    rm -rf "$repository"/.fetch*
+    if [ "$shared_backup" ]; then share_archive; fi
     download "$repository/.fetch" <"$state/missing"
+    rm -f "$repository"/.fetch.*
     if [ "$vanished" ]; then return; fi
     is_kept=
     # The top of the store has the identifier of the first cluster. A line has its own since format 6.
@@ -312,7 +338,7 @@ discard() {
         refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
     fi
     cd "$repository"
-    rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic gaps damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
+    rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic gaps damaged segment_size system_identifier version ended relatives README.txt .fetch* fetching
 }
 
 has_files() {  # prints a line if the store has restic's repository with the application's files

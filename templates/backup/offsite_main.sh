@@ -12,7 +12,7 @@ action=${1:-copy}
 if [ "$#" -gt 0 ]; then shift; fi
 case $action in
     copy) mkdir -p "$state"; rm -rf "${state:?}"/*; connect; serve ;;
-    survey | probe | check | list | fetch | fetch_rest | verify | reached | configuration | has_files) prepare_command; connect; "$action" "$@" ;;
+    survey | probe | check | list | fetch | fetch_shared | fetch_rest | verify | reached | configuration | has_files) prepare_command; connect; "$action" "$@" ;;
     discard) discard ;;
     *) refuse "unknown command: $action" ;;
 esac

@@ -32,25 +32,9 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
     shift 5
-    purpose=$1 stays='' checksums=''
+    purpose=$1 checksums=''
     bypass_wrapper
-    mkdir -p "${folder%/*}"
-    private=$(mktemp -d /tmp/haop.XXXXXX)
-    server='' watcher=''
-    trap 'exit 143' INT TERM PIPE
-    trap clean_up_restore EXIT
-    if type flock >/dev/null 2>&1; then
-        exec 5>"${folder%/*}/restore.lock"
-        if ! flock -n 5; then
-            folder=  # do not delete the other restore's files
-            refuse 'another restore is running'
-        fi
-    fi
-    if [ -z "${HAOP_UNWATCHED:-}" ]; then
-        exec 6<&0
-        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # the input closes when the caller exits
-        watcher=$!
-    fi
+    begin_restore
     exec 7<"$backups"  # see prune
     if type flock >/dev/null 2>&1; then flock -s 7; fi
     require_unpacker
@@ -76,6 +60,26 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     esac
 }
 
+begin_restore() {  # locks the folder, and arranges that it is deleted at the end, unless it stays
+    mkdir -p "${folder%/*}"
+    private=$(mktemp -d /tmp/haop.XXXXXX)
+    server='' watcher='' stays=''
+    trap 'exit 143' INT TERM PIPE
+    trap clean_up_restore EXIT
+    if type flock >/dev/null 2>&1; then
+        exec 5>"${folder%/*}/restore.lock"
+        if ! flock -n 5; then
+            folder=  # do not delete the other restore's files
+            refuse 'another restore is running'
+        fi
+    fi
+    if [ -z "${HAOP_UNWATCHED:-}" ]; then
+        exec 6<&0
+        { cat <&6; kill 0; } >/dev/null 2>&1 5>&- &  # the input closes when the caller exits
+        watcher=$!
+    fi
+}
+
 # Debian starts each client through a wrapper in Perl, which takes longer than most of a restore's statements.
 bypass_wrapper() {  # sets bin
     program=$(command -v "${bin}postgres") || return 0
@@ -86,17 +90,26 @@ space_for() {  # ID: the KiB that its restore needs. Without hard links, the bac
     backup_chain "$1" | awk -v links="$combines_by_links" '{ sum += $2 } END { printf "%.0f", (NR > 1 && links == "" ? 2 : 1) * sum }'
 }
 
-assemble() {  # a data directory as it was when the backup was taken
-    needed=$(backup_chain "$id" | cut -d ' ' -f 1)
-    if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
-    rm -rf "$folder" "$folder.parts"
-    kib=$(space_for "$id")
-    # Production may write to this disk. The reserve is that of haop/restore/checks/room.py; disk_space has a container's.
-    room=$(disk_space "${folder%/*}" | awk -v needed="$kib" -v has_reserve="$unmanaged" '{
+# Production may write to this disk. The reserve is that of haop/restore/checks/room.py; disk_space has a container's.
+room_beside_reserve() {  # the KiB that are needed: prints those that the disk of the folder has for them
+    disk_space "${folder%/*}" | awk -v needed="$1" -v has_reserve="$unmanaged" '{
         reserve = has_reserve != "" ? 0 : $2 < 20971520 ? $2 / 10 : 2097152
         free = $1 - (reserve < needed ? reserve : needed)
         printf "%.0f", (free > 0 ? free : 0)
-    }')
+    }'
+}
+
+assemble() {  # a data directory as it was when the backup was taken
+    needed=$(backup_chain "$id" | cut -d ' ' -f 1)
+    if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
+    kib=$(space_for "$id")
+    read -r full full_kib _ <<FULL
+$(backup_chain "$id")
+FULL
+    early_sum=$(cat "$folder.parts/$full.sum" 2>/dev/null || true)  # see unpack_early
+    rm -rf "$folder" "$folder.parts/$full.sum"
+    if [ "$early_sum" ]; then kib=$((kib - full_kib)); else rm -rf "$folder.parts"; fi
+    room=$(room_beside_reserve "$kib")
     if [ "$kib" -gt "$room" ]; then
         refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB beside a reserve: free some space"
     fi
@@ -153,25 +166,29 @@ delete_maps() {
     start_server
 }
 
-extract() {  # ID, destination
+extract() {  # ID, destination, in which unpack_early may have left the files
+    if archive=$(stored_path "$backups/$1/base.tar") && ! is_intact "$backups/$1"; then
+        echo "damaged $1" >&2
+        refuse "backup $1 is damaged: its archive or its manifest differs from the checksums"
+    fi
+    if [ "$archive" ] && [ -d "$2" ] && grep -qxF "$early_sum ${archive##*/}" "$backups/$1/checksums"; then
+        if cp "$backups/$1/backup_manifest" "$2/" && matches_manifest "$2"; then return; fi
+    fi
+    rm -rf "$2"
     mkdir -p "$2"
-    if archive=$(stored_path "$backups/$1/base.tar"); then
-        if ! is_intact "$backups/$1"; then
-            echo "damaged $1" >&2
-            refuse "backup $1 is damaged: its archive or its manifest differs from the checksums"
-        fi
+    if [ "$archive" ]; then
         cp "$backups/$1/backup_manifest" "$2/"
         { unpack "$archive" || : >"$private/unsound"; } 2>"$private/log" | untar "$2" 2>>"$private/log" &
     else
         cp -R "$backups/$1/." "$2" 2>"$private/log" &
     fi
-    if wait_throttled && [ ! -e "$private/unsound" ] && "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$2" 2>"$private/log"; then
-        return
-    fi
+    if wait_throttled && [ ! -e "$private/unsound" ] && matches_manifest "$2"; then return; fi
     if ! head -c 1048576 /dev/zero 2>/dev/null >"$2/room"; then refuse "the disk of $folder is full: free some space"; fi
     echo "damaged $1" >&2
     refuse "backup $1 is damaged: $(error_of "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
 }
+
+matches_manifest() { "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$1" 2>"$private/log"; }  # folder
 
 # With blocks of 10 KiB and a pipe of 64 KiB, tar and zstd spend half of the time on waking each other. BusyBox ignores the
 # variable: there it only takes longer.
@@ -198,7 +215,7 @@ wait_throttled() {
         while script_is_running; do
             sleep 0.5
             # Flushing during the copy shortens the final flush. That would not report an error again, so the copy ends.
-            case $purpose in primary | separate | standby | drill) (flush "${folder%/*}") || break ;; esac
+            case $purpose in primary | separate | standby | drill | unpack_early) (flush "${folder%/*}") || break ;; esac
         done
         kill -KILL "$worker"  # it may be stopped
     } >/dev/null 2>&1 5>&- 7<&- &

@@ -29,6 +29,7 @@ class Store:
     an upload, but neither lists nor reads versions.
     The next `lost_answers` uploads are stored, but answered with an error.
     The deletion of an object whose name contains `fails_delete` gets a temporary error.
+    `on_request` is called with the method of each request, before it is answered.
     """
 
     def __init__(self, host: str) -> None:
@@ -39,6 +40,7 @@ class Store:
         self.fails_delete = ""
         self.locked = False
         self.lost_answers = 0
+        self.on_request: Callable[[str], None] = lambda _: None
         self.requests: list[tuple[str, str, int]] = []  # method, URL, bytes sent
         self.read_only_requests: list[tuple[str, str]] = []  # method and URL, also of the refused ones
         self.overwrites: list[str] = []  # also the refused ones
@@ -50,6 +52,7 @@ class Store:
     def _answer(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
         method, path, query = environ["REQUEST_METHOD"], environ["PATH_INFO"], environ["QUERY_STRING"]
         self.requests.append((method, environ["RAW_URI"], int(environ.get("CONTENT_LENGTH") or 0)))
+        self.on_request(method)
         refusal = f"{self.fault} InternalError" if self.fault else self._refusal(environ)
         writes = path.count("/") > 1 and method == ("POST" if "uploadId" in query else "PUT")
         if (self.denies_delete or self.locked) and method == "DELETE":

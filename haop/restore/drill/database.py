@@ -23,6 +23,7 @@ from haop.restore.drill import store
 from haop.restore.drill.production import Catalog, Primary
 from haop.restore.drill.scratch import Needs, NoRoom, Sandbox, Scratch
 from haop.restore.drill.store import SandboxStore
+from haop.restore.early_unpack import EarlyUnpack
 from haop.restore.origin import Origin
 from haop.restore.request import Source
 from haop.system.progress import Progress
@@ -112,7 +113,8 @@ def restore(
 def _recover(scripts: _SandboxService, offsite: SandboxStore, lineage: Lineage, progress: Progress) -> Copy:
     began, steps = time.monotonic(), dict[str, float]()
     # With a lineage and no target, nobody is asked.
-    recovery = Origin(scripts, offsite, cast("Operator", progress)).recovery(Source(lineage=lineage.name))
+    origin = Origin(scripts, offsite, cast("Operator", progress), EarlyUnpack(scripts, None))
+    recovery = origin.recovery(Source(lineage=lineage.name))
     with progress.step("recover the latest state, and check it") as report:
 
         def say(step: str) -> None:

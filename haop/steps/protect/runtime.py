@@ -199,7 +199,7 @@ class ContainerRuntime(ComposeRuntime):
                 platform=None,
                 writable={self.staging_volume: "/other"},
             )
-            is_staged = "recover" in arguments
+            is_staged = "recover" in arguments or "unpack_early" in arguments
         finally:
             if not is_staged:
                 helpers.remove_volume(self.stack.containers, self.staging_volume)
