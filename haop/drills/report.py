@@ -129,7 +129,7 @@ def _cause(
         return None
     since = fault_at + database
     if any(target.address in old for target in ledger.write_targets if target.at > since):
-        return "its connections stay on the old primary, which is read-only (25006)"
+        return "its connections stay on the old primary"
     late = (page for page in ledger.pages if page.write and not page.served and page.ended > since)
     errors = " ".join(page.error.lower() for page in late)
     return next(
