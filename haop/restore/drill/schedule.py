@@ -21,7 +21,7 @@ from haop.system.tolerance import tolerated
 
 FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 30, 960  # it doubles while a due drill gets no verdict
 PROGRAM = ("-P", "-m", "haop.restore.drill.scheduled")
-_LOG = logging.getLogger(__name__)
+_LOG = logging.getLogger("haop.guard")
 _FIRST_RETRY_SECONDS = 3600.0
 _PROMPT_DOWNLOADS = 2  # a drill that has yielded once is repeated at once
 
