@@ -132,14 +132,16 @@ class Shop:
         )
 
     def service(self, script: str) -> psutil.Process:
-        """Return the first process of a service."""
-        return next(
-            each
-            for each in psutil.process_iter(["cmdline"])
+        """Return the first process of a service: its subshells have the same arguments, and may end at any time."""
+        found = {
+            each.pid: each
+            for each in psutil.process_iter(["cmdline", "ppid", "create_time"])
             if len(words := each.info["cmdline"] or ()) == 2
             and Path(words[1]).is_relative_to(self.folder)
             and words[1].endswith(script)
-        )
+        }
+        roots = (each for each in found.values() if each.info["ppid"] not in found)
+        return min(roots, key=lambda each: each.info["create_time"] or time.time())
 
     def run_night(self, day: datetime) -> None:
         """Run what the backup service runs at its scheduled time."""
@@ -238,6 +240,7 @@ def measure(shop: Shop, store: Store, name: str, days: int) -> dict[str, float]:
     link.close()
     listed = shop.version.json(shop.project, "backup", "list")
     newest = listed["backups"][-1]["stored_bytes"]
+    print(name, "has a database of", listed["backups"][-1]["bytes"] >> 20, "MiB", flush=True)
     return {
         "backups": len(listed["backups"]),
         "period": (day - datetime.fromisoformat(listed["ranges"][-1]["begin"])) / _DAY + _NIGHT / _DAY,
