@@ -193,8 +193,7 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
 
 def _backups(facts: Facts) -> Iterator[Obstacle]:
     if Archive.name not in facts.spec.sidecars:
-        keys = 'repository = "FOLDER" and adaptive = true'
-        step = f"create a folder, add [backup] with {keys} to {facts.path('haop.toml')}, then: haop up"
+        step = f'create a folder, add [backup] with repository = "FOLDER" to {facts.path("haop.toml")}, then: haop up'
         yield "there are no backups", step
     for name in archives(facts.spec.sidecars):
         yield from _problems_of(facts, name, but=("backup-disk", "backup-anew"))
