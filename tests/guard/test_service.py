@@ -17,6 +17,7 @@ from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose import stacks
+from tests.core.compose.init_scripts import await_health, health
 from tests.diagnostics.machine import listed_alone
 from tests.findings import problems
 from tests.guard.conftest import await_healthy, await_watching
@@ -109,7 +110,13 @@ def test_owner_is_told_when_a_reboot_ends_a_guard_that_nothing_starts_again(eith
         listed, doctor = listed_alone(root), haop(*at, "doctor", "--json")
         assert (haop(*at, "status").code, listed.health) == (3, "degraded")
         assert "guard not running" in json.dumps(json.loads(doctor.out)["protection"]["crashed_server"])
+        primary, standby = support.primary_of(either), support.standby_of(either)
+        await_health(
+            either, standby, "unhealthy", "standby, streaming; no guard runs, so there is no failover: haop up"
+        )
+        assert health(either, primary) == ("healthy", "primary")
     assert haop(*at, "up", "--yes").code == 0
+    await_health(either, standby, "healthy", "standby, streaming")
 
 
 def test_compose_up_after_haop_down_brings_automatic_failover_back(served, haop):

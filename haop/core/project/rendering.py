@@ -110,8 +110,10 @@ def compose_files(
 
 
 def _node_files(spec: ClusterSpec) -> dict[str, str]:
+    expects_guard = spec.guard.enabled and not spec.follows  # no guard promotes a follower
     return {
-        **_render_all(["health.sh", "init_scripts.sh"], _script_values(spec)),
+        "health.sh": _render("health.sh", {**_script_values(spec), "expects_guard": expects_guard}),
+        "init_scripts.sh": _render("init_scripts.sh", _script_values(spec)),
         "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec)),
         "roles.sql": _ROLES.read_text(encoding="utf-8"),
     }
