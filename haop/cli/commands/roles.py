@@ -219,6 +219,8 @@ def rebuild(
     plan, decision, terminal = plan_rebuild(cluster, node, with_backup=from_backup), None, Terminal(yes)
     if reads := not accept_loss and damage.has_data(cluster, node):
         plan += "; first read all tables of the primary to find damage (--accept-loss skips that)"
+        if not cluster.engine.observe().streams(node, from_elsewhere=bool(follows)):
+            plan += f"; {node} does not stream, so rows that only it has, as after a page of zeros, are not noticed"
     if not dry_run:
         terminal.confirm(f"{_sentence(plan)}. Continue?")
         if follows:

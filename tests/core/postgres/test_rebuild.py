@@ -5,10 +5,12 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest
 
+from haop.clients.postgres import observe
 from haop.core.cluster import Cluster
 from haop.core.engines.streaming.guard_actions import start_rejoin
 from haop.core.engines.streaming.rejoin import Rebuild
@@ -169,13 +171,18 @@ def test_ctrl_c_before_the_clone_leaves_the_standby_with_its_data(shop: Cluster,
     assert support.streaming(shop).data.has_file(standby, PurePosixPath("before-ctrl-c"))
 
 
-def test_guard_clones_a_standby_with_a_lost_slot_only_if_that_is_allowed(shop: Cluster) -> None:
+def test_guard_clones_a_standby_with_a_lost_slot_only_if_that_is_allowed(shop: Cluster, monkeypatch) -> None:
     primary, standby = support.primary_of(shop), support.standby_of(shop)
     support.run_shell_on_node(shop, standby, 'touch "$PGDATA/as-it-was"')
     lose_slot(shop, standby)
     members = support.streaming(shop)
     with pytest.raises(HaopError, match=f"no longer has the WAL that {standby} needs"):
         start_rejoin(members, standby, rebuild=False)
+    with monkeypatch.context() as patch:  # without checksums a clone would copy a damaged page
+        read = observe.server_state
+        patch.setattr(observe, "server_state", lambda *each: replace(read(*each), checksums=False))
+        with pytest.raises(HaopError, match=f"no longer has the WAL that {standby} needs"):
+            start_rejoin(members, standby, rebuild=True)
     assert members.data.has_file(standby, PurePosixPath("as-it-was"))
     assert start_rejoin(members, standby, rebuild=True) == f"started to clone {primary}"
     wait_until(lambda: shop.engine.observe().streams(standby), deadline=60, waiting_for="the clone to stream")

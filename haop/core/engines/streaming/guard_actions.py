@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from pathlib import PurePosixPath
 
 from haop.clients.postgres import control, observe, replication
 from haop.clients.postgres.connection import BoundedConnection
@@ -151,7 +152,8 @@ def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
     Args:
         members: of the cluster.
         name: of a node that is not running, or not streaming.
-        rebuild: whether its data may be replaced by a clone if nothing else helps.
+        rebuild: whether its data may be replaced by a clone if nothing else helps. That also needs checksums on the
+            primary: only they make the clone of a damaged table fail, and the node may have the only good copy.
 
     Returns:
         What was started; None if the node follows the primary already, and its replay is paused or delayed.
@@ -170,6 +172,7 @@ def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
     node = status.node(name)
     if isinstance(node, Reachable) and not members.needs_rewind(status, name) and not _is_lost(slot):
         return _repoint(members, status, node, primary)
+    rebuild = rebuild and _may_replace_data(members, status, name)
     if rebuild and (_is_lost(slot) or members.data.rebuilding(name)):
         return _clone(members, status, name, primary)
     if _is_lost(slot):
@@ -190,6 +193,12 @@ def _repoint(members: Members, status: ClusterStatus, node: Reachable, primary: 
         return None
     members.repoint(node.name, primary)
     return f"repointed to {primary}"
+
+
+def _may_replace_data(members: Members, status: ClusterStatus, name: str) -> bool:
+    if status.primary and status.primary.server.checksums:
+        return True
+    return members.data.rebuilding(name) or not members.data.has_file(name, PurePosixPath("PG_VERSION"))
 
 
 def _clone(members: Members, status: ClusterStatus, name: str, primary: str) -> str:
