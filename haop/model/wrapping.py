@@ -118,7 +118,12 @@ def _continues(previous: str, word: str, *, is_sql: bool) -> bool:
 
 
 def _ends_sentence(word: str) -> bool:
-    return word.endswith((".", ":", "?")) and bool(word.strip("."))  # dots alone are a folder, or a placeholder
+    """Return whether the word ends a sentence. Dots alone, or after a slash, are a folder or a placeholder.
+
+    >>> wrap("copy it: cp -a /from/. /to", 12).splitlines()
+    ['copy it:', '  cp -a /from/. /to']
+    """
+    return word.endswith((".", ":", "?")) and bool(word.strip(".")) and not word.endswith("/.")
 
 
 def _end_of_quotes(line: str, start: int, end: int) -> int:
