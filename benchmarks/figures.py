@@ -96,7 +96,9 @@ TABLES = {
             "backup": ("the first backup; peak memory", _WITH_MEMORY),
             "offsite": ("its offsite copy; peak memory", _WITH_MEMORY),
             "restore": ("write gap of the lost machine; peak memory", _WITH_MEMORY),
+            "release": ("the same write gap with the last release", "{:.0f} s"),
             "dump": ("write gap of a plain container with `pg_restore --jobs=2`", "{:.0f} s"),
+            "ratios": ("as a share of that: this version; the last release", "{:.2f}; {:.2f}"),
         },
     ),
     "costs": Table(

@@ -1,6 +1,7 @@
 """Measures the README's table "What survives what", and rewrites it after each cell.
 
-It needs root, an ssh server, and the images of `.ci/docker`. Each column has new hosts, so a failure costs no other.
+It needs root, an ssh server, the images of `.ci/docker`, and the registry of `.ci/current-engine`. Each column has new
+hosts, so a failure costs no other.
 Progress goes to standard error; standard output has haop's commands and what they print.
 """
 

@@ -2,22 +2,21 @@
 
 import re
 import shlex
-import shutil
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks.side import TABLE
-from benchmarks.survival.machine import BACKUPS, COMMAND_SECONDS, Machine
+from benchmarks.survival import spare
+from benchmarks.survival.machine import BACKUPS, Machine
+from benchmarks.survival.store import start_store
 from haop.model.lsn import Lsn
-from haop.restore.nodes import WRITABLE
+from haop.model.offsite_verdict import OffsiteAnswer
 from haop.system.waiting import wait_until
-from tests.journeys.owner import Shell
 
 SCALE = 10  # of pgbench: 150 MB
 _CLUSTER = "shop-ha"
 _DUMP = f"{BACKUPS}/shop.dump"
 _IN_DB = "docker compose exec -T db"
-_SFTP_PORT = 2222
+_RECOVERY_FILE = f"{_CLUSTER}-recovery.env"
 
 
 class Plain:
@@ -90,66 +89,32 @@ class OneMachine(WithHaop):
 
     def prepare_loss(self) -> Machine:
         """The offsite store is added last: its first upload comes at once, and a later one after a minute."""
+        first = self.first
+        spare.renew(self.second)
         self.back_up()
-        self.copy_offsite()
-        self.second.put(self.first.file(), ".")
-        return self.first
-
-    def copy_offsite(self) -> None:
-        self._add_offsite_store()
-        newest = max(self.first.file(BACKUPS).glob("backups/*.info")).stem
+        store = start_store(self.third)
+        options = ("db", "--yes", "--offsite", store.url, "--backup-files")
+        variables = (f"OFFSITE_HOST_KEY={store.host_key}", f"OFFSITE_KEY={store.key}")
+        print(first.run(*variables, first.python, "-m", "haop", self.command[0], *options), flush=True)
         wait_until(
-            lambda: newest in self.first.try_haop("backup", "list", "--offsite", "--json").stdout,
+            lambda: first.status()["offsite"]["answer"] != OffsiteAnswer.NO,
             deadline=420,
-            pause=3,
+            pause=1,
             waiting_for="the offsite copy",
         )
+        text = first.run("cat", f"{_CLUSTER}/.haop/{_RECOVERY_FILE}")
+        self.second.file(_RECOVERY_FILE).touch(0o600)
+        self.second.file(_RECOVERY_FILE).write_text(f"{text}\n")
+        self.second.own(_RECOVERY_FILE)
+        return first
 
     def take_over(self) -> None:
-        """The operator starts the application in a second terminal, as soon as haop says that it may."""
-        second, screen = self.second, self.second.file(self.second.home / "screen")
-        with ThreadPoolExecutor(1) as pool:
-            command = f"{second.python} -m haop up --from-backup --yes >{second.home}/screen 2>&1"
-            restore = pool.submit(second.attempt, "sh", "-c", command)
-            wait_until(
-                lambda: restore.done() or (screen.exists() and WRITABLE in screen.read_text()),
-                deadline=COMMAND_SECONDS,
-                pause=0.05,
-                waiting_for="the restore",
-            )
-            self.start_application()
-        print(screen.read_text(), flush=True)
-        assert restore.result().returncode == 0
-
-    def start_application(self) -> None:
-        self.second.start_application()
-
-    def _add_offsite_store(self) -> None:
-        """An SFTP server on the third machine, with the keys of the lab."""
-        host, keys = self.third.host, self.third.host.folder.parent
-        options = (
-            f"ListenAddress {host.address}:{_SFTP_PORT}",
-            f"HostKey {keys / 'host_key'}",
-            f"AuthorizedKeysFile {keys / 'id.pub'}",
-            "StrictModes no",
-            "PidFile none",
-            "PasswordAuthentication no",
-            "Subsystem sftp internal-sftp",
-        )
-        Shell(host, "/").run(shutil.which("sshd"), "-f", "/dev/null", *(f"-o{each}" for each in options))
-        store = f"sftp://{self.third.name}@{host.address}:{_SFTP_PORT}{BACKUPS}/shop"
-        host_key, key = (keys / "host_key.pub").read_text().strip(), (keys / "id").read_text()
-        self.first.edit(f"{_CLUSTER}/haop.toml", r"\Z", f'\n[offsite]\nstore = "{store}"\nhost_key = ["{host_key}"]\n')
-        self.first.edit(f"{_CLUSTER}/.env", r"\Z", f'OFFSITE_KEY="{key}"\nOFFSITE_PASSWORD=of-the-benchmark\n')
-        self.first.haop("up", "--yes")
+        """With `--production`, haop starts the application as soon as the database takes writes."""
+        self.second.haop("restore", "machine", _RECOVERY_FILE, "--production", "--yes")
 
 
 class Protected(OneMachine):
     command = ("protect",)
-
-    def take_over(self) -> None:
-        self.second.start_database()
-        super().take_over()
 
 
 class TwoMachines(WithHaop):

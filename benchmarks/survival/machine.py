@@ -18,8 +18,10 @@ from benchmarks import gaps
 from benchmarks.survival import name_server
 from haop.backup.config import Offsite
 from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.guard import config as guard
 from haop.system.waiting import wait_until
 from tests import checkout, support
+from tests.core.compose.current_engine import REGISTRY
 from tests.core.hosts import lab
 from tests.core.hosts.support import image
 from tests.journeys.account import BOOT, Account
@@ -67,6 +69,9 @@ class Machine(Account):
     def install(self, source: Path = checkout.ROOT) -> None:
         super().install(source)
         self.run(self.python, "-m", "compileall", "-q", str(self.home / "haop/haop"))  # as an installer does
+        if source != checkout.ROOT:  # the host cannot build that release's image, which has only libraries
+            name = self.run(self.python, "-c", "from haop.guard import config; print(config.image()['image'])")
+            self.run("docker", "tag", guard.image()["image"], name)
 
     @property
     def login(self) -> tuple[str, ...]:
@@ -156,7 +161,8 @@ def send(number: signal.Signals, processes: Iterable[psutil.Process]) -> None:
 @contextmanager
 def three_machines() -> Iterator[list[Machine]]:
     """They have haop and all images, and run no container."""
-    with lab.hosts(3, _images(), (*_WITH_NAME_SERVER, *BOOT)) as hosts:
+    dockerd = (*_WITH_NAME_SERVER, *BOOT, f"--registry-mirror=http://{REGISTRY}")  # see spare.py
+    with lab.hosts(3, _images(), dockerd) as hosts:
         yield [Machine(host) for host in hosts]
 
 
