@@ -44,6 +44,7 @@ from haop.cli.output import (
     roles,
     show,
 )
+from haop.cli.output.status import status_document
 from haop.cli.output.store_setup import with_plan, with_result
 from haop.core.operations.init import Protection
 from haop.core.project import Event
@@ -156,6 +157,7 @@ def _protect() -> Documents:
     )
     yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), SPACE, is_last=True), STORE_PLAN)
     yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)
+    yield "status", status_document(spec, seen)  # the tour has neither a protected container nor a store
     yield "protect --undo --dry-run", protect.sentence("remove all but the backups", is_last=True)
     yield "protect --undo", protect.undone("shop-db-1", ["the backups"])
 
@@ -251,6 +253,7 @@ def _diagnostics() -> Documents:
     yield "check", check.result(SPEC, CheckReport(at=NOW, primary="db1", checks=(), readings=(table,)))
     yield "check (no primary)", check.failure(SPEC, NoPrimary("no primary"), lambda: SEEN)
     facts = replace(doctor_facts.healthy_facts("hosts"), firewall=(Rules(hosts=("h1",), script="table inet haop {}"),))
+    facts = replace(facts, assessment=replace(SEEN, offsite=VERDICT))
     yield "doctor", doctor.result(Examination(facts=facts, diagnoses=()), ())
     event = Event(at=NOW, actor="guard", action="guard failover", outcome="done")
     with patch.object(guard, "observe", return_value=SEEN):
