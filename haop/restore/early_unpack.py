@@ -12,6 +12,7 @@ from haop.backup.recovery import discard_staged_data
 from haop.backup.repository import Backup, Repository
 from haop.backup.service import BackupService
 from haop.errors import HaopError
+from haop.model.service import State
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 from haop.system.waiting import in_background
@@ -41,10 +42,12 @@ class EarlyUnpack:
             yield False
             return
         self._has_begun = True
-        if self._node:
-            RESTORING_NODE.write(self._service.cluster.project, self._node)
         wal = len(choice.wal_run(content, content.history, backup.start).segments) * content.segment_bytes
         kibibytes = chain[0].kibibytes + (wal + sum(each.stored_bytes or 0 for each in chain)) // 1024
+        if self._node:
+            RESTORING_NODE.write(self._service.cluster.project, self._node)
+            if self._service.cluster.runtime.state(self._node).state is State.RUNNING:
+                kibibytes += max(each.kibibytes for each in chain)  # `room.for_recovery` demands it after the download
         stop = threading.Event()
         unpacking = in_background(lambda: self._unpack(chain[0], kibibytes, stop), name="unpack the backup")
         try:

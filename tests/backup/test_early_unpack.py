@@ -2,9 +2,12 @@
 
 import os
 from pathlib import Path
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from haop.model.service import State
+from haop.restore import early_unpack
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.offsite import lose_all_disks, shop, start_offsite, store, sync_offsite
@@ -67,3 +70,16 @@ def test_early_copy_is_used_only_if_it_is_whole_and_never_left_behind(shop, stor
     assert_restored()
     assert opened
     assert not (data / "not_in_the_manifest").exists()
+
+
+@pytest.mark.parametrize(("state", "gibibytes"), [(State.ABSENT, 5), (State.RUNNING, 9)])
+def test_early_copy_leaves_the_room_that_the_check_of_a_running_container_demands(monkeypatch, state, gibibytes):
+    """That check comes after the download, and would refuse a restore that fits without the early copy."""
+    monkeypatch.setattr(early_unpack, "RESTORING_NODE", Mock())
+    monkeypatch.setattr(early_unpack.choice, "wal_run", lambda *_: Mock(segments=()))
+    service = MagicMock(**{"cluster.project.spec.hosts": (), "cluster.runtime.state.return_value.state": state})
+    backup = Mock(id="full", kibibytes=4 * 2**20, stored_bytes=2**30)
+    content = Mock(backups=[backup], chain=lambda _: ["full"], segment_bytes=2**24)
+    with early_unpack.EarlyUnpack(service, "db").beside_download(content, backup):
+        pass
+    assert service.run_isolated.call_args.args[0] == ("unpack_early", "full", str(gibibytes * 2**20))
