@@ -83,7 +83,8 @@ def change_store_password_and_path(owner: Owner) -> None:
 
 def change_store_key(owner: Owner) -> None:
     kept = owner.machine.kept_file
-    owner.set_variable("OFFSITE_KEY", owner.store.replace_key())
+    owner.new_key = owner.store.replace_key()
+    owner.set_variable("OFFSITE_KEY", owner.new_key)
     owner.require("up --yes")
     if owner.store.line.is_down and owner.machine.kept_file == kept:  # haop could not test the key
         owner.ledger.lose_store()

@@ -23,6 +23,7 @@ class Owner:
         self.stack, self.machine, self.store = stack, machine, store
         self.ledger = Ledger()
         self.violations: list[str] = []
+        self.new_key = ""  # the store's provider has it, so it outlives the machine
 
     def install(self) -> None:
         """Start the stack, fill it, and add haop with a store and snapshots."""

@@ -12,8 +12,11 @@ _FILE_COMMAND = re.compile(r"""haop (restore file \S+ --to-time (?:"[^"]+"|[\w:+
 _SCANS = {"Seq Scan": "enable_indexscan", "Index Only Scan": "enable_seqscan"}
 
 
-def restore(machine: Machine, recovery_file: str) -> Restored:
-    """Run the command that the file names, start the application, and read what is there."""
+def restore(machine: Machine, recovery_file: str, new_key: str = "") -> Restored:
+    """Run the command that the file names, start the application, and read what is there.
+
+    The owner enters `new_key` if the store refuses the file's key.
+    """
     assert machine.run("docker ps --all --quiet; docker volume ls --quiet; find /srv -type f") == ""
     machine.put(_FILE, recovery_file)
     machine.kept_file = recovery_file
@@ -21,6 +24,10 @@ def restore(machine: Machine, recovery_file: str) -> Restored:
     refusals = []
     while (done := machine.haop(command)).returncode not in {0, 3}:
         refusals.append(error := done.stdout[done.stdout.rfind("error:") :].strip())
+        if new_key and "OFFSITE_KEY" in error:
+            machine.edit(_FILE, r"""\bOFFSITE_KEY=("[^"]*"|'[^']*'|\S*)""", f'OFFSITE_KEY="{new_key}"')
+            new_key = ""
+            continue
         if not (option := next((each for each in _WAYS_OUT if each in error and each not in command), None)):
             return Restored(exit_code=done.returncode, refusals=refusals)
         command += f" {option}"

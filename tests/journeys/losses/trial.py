@@ -87,7 +87,8 @@ class Trial:
     def _restore(self, promise: Promise, *, is_final: bool) -> tuple[Machine, Restored]:
         self._say(f"the machine is lost: {promise}")
         machine = self._empty_machine()
-        restored = rescue.restore(machine, self._owner.machine.kept_file)
+        new_key = self._owner.new_key if promise.denies_database else ""  # after a yes, the file alone must do
+        restored = rescue.restore(machine, self._owner.machine.kept_file, new_key)
         self._owner.violations += oracle.violations(self._owner.ledger, promise, restored, is_final=is_final)
         return machine, restored
 
