@@ -15,7 +15,7 @@ from typing import Any
 import haop
 from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, ENV, Project, claims, guard_hold, locks
-from haop.errors import HaopError, Refused
+from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard import own_container, service
 from haop.guard.config import STOP_SECONDS
 from haop.guard.records import GUARD_LOG, GUARD_STATUS, ROTATED_GUARD_LOG
@@ -31,6 +31,7 @@ IDLE = "watches"
 STALLED_SECONDS = 20.0
 # `stop` sends it first, so that the guard can tell a command from a shutdown. A guard that is starting may ignore it.
 PLANNED_STOP = signal.SIGINT
+_BETWEEN_SIGNALS_SECONDS = 2.0
 _START_SECONDS = 30.0
 _LOG_LIMIT = 2**20
 _DEFAULT_PRIORITY = Priority()
@@ -289,17 +290,25 @@ def stop(project: Project) -> GuardProcess | None:
     for pid in pids.find_by_arguments(argv(project)[1:], project.root):
         targets.setdefault(pid, pids.identity(pid))
     for pid, process in targets.items():
-        pids.send_signal(pid, process, PLANNED_STOP)
-        pids.send_signal(pid, process, signal.SIGTERM)
-        pids.send_signal(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
-        wait_until(
-            partial(pids.has_exited, pid, process),
-            deadline=STOP_SECONDS,
-            pause=0.02,
-            waiting_for=f"the guard (process {pid}) to end",
-            hint=f"see {log(project)}; last resort: kill -9 {pid}",
-        )
+        _end_process(pid, process, log(project))
     return running
+
+
+def _end_process(pid: int, process: str | None, log_file: Path) -> None:
+    """Signal a guard, and wait for its end. A guard of 0.5.0 or older can hang if two signals arrive together."""
+    await_end = partial(
+        wait_until,
+        partial(pids.has_exited, pid, process),
+        waiting_for=f"the guard (process {pid}) to end",
+        hint=f"see {log_file}; last resort: kill -9 {pid}",
+    )
+    pids.send_signal(pid, process, PLANNED_STOP)
+    pids.send_signal(pid, process, signal.SIGCONT)  # a stopped process handles a signal only when it continues
+    try:
+        await_end(deadline=_BETWEEN_SIGNALS_SECONDS)
+    except DeadlineExceeded:
+        pids.send_signal(pid, process, signal.SIGTERM)
+        await_end(deadline=STOP_SECONDS)
 
 
 def require_guard(project: Project) -> None:
