@@ -130,6 +130,10 @@ def lose_the_first_host(forge):
     upload(forge, "After the last snapshot")
     # `test_lost_machine.py` waits for the service's own minute.
     forge.first.run("docker", "exec", f"{CLUSTER}-offsite-1", "timeout", "300", "sh", "-c", TWO_ROUNDS)
+    # The lock of a prune or a check would keep the next machine from its first snapshot for half an hour.
+    forge.first.haop("guard", "stop")
+    running_job = ("docker", "ps", "--quiet", f"--filter=name={CLUSTER}-file-backup$")
+    wait_until(lambda: not forge.first.run(*running_job), deadline=300, pause=0.5, waiting_for="the end of a job")
     forge.first.host.power_off()
 
 

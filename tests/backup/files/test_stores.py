@@ -58,6 +58,22 @@ def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
     assert {method for method, url, _ in store.requests if "/locks/" in url} >= {"PUT", "DELETE"}
 
 
+def test_lock_of_another_machine_stays_and_its_own_machine_removes_it(files, store):
+    files.take()
+    own = files.repository
+    own.run(Prune(keep_seconds=3600), int, print)
+    for version in store.bucket.object_versions.all():
+        if "/locks/" in version.key and version.size is None:  # without its delete marker, the lock is back
+            version.delete()
+
+    files.repository = replace(own, cluster_id="4567")
+    with pytest.raises(HaopError, match="another machine has locked the snapshots"):
+        files.take()
+
+    files.repository = own
+    files.take()
+
+
 def test_bucket_with_versions_is_read_as_of_a_time(files, store):
     assert not files.take().refuses_deletion
     time.sleep(1.1)  # a version's time has whole seconds

@@ -17,6 +17,9 @@ from haop.model.text import size
 from haop.system import programs
 
 FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED, NO_KEY = 1, 3, 10, 11, 12  # exit codes
+_LOCKED_BY_ANOTHER = (
+    "another machine has locked the snapshots; if it is lost, its lock expires within 30 minutes, and haop tries again"
+)
 # restic would go on for 15 minutes. Its pauses double, so one of 20 s comes after about half a minute.
 _LONG_RETRY = re.compile(r"returned error, retrying after (?:[2-5]\d(?:\.\d+)?s|\d+m[\d.]+s): (.*)")
 
@@ -62,6 +65,8 @@ class Restic:
         if output.code == _LOCKED:
             self._remove_stale_locks()
             output = self._attempt(arguments, fills)
+        if output.code == _LOCKED:  # its holder may be pruning, and haop cannot know that its machine is off
+            raise HaopError(_LOCKED_BY_ANOTHER)
         if output.code and output.code not in accepted:
             raise HaopError(output.reason)
         return output
