@@ -93,9 +93,10 @@ def assert_snapshots_go_on(haop, stack, before_move):
         path.unlink()
         succeed(haop, "restore", "--path", str(path), "--to-time", target)
     assert (first.read_text(), upload.read_text()) == ("before the move", text)
-    for path in (f"{STATE}/postgres", stack.project.name, f"{stack.project.name}-moved"):
+    refusals = dict.fromkeys((stack.project.name, f"{stack.project.name}-moved"), "has no such path")
+    for path, refusal in {**refusals, f"{STATE}/postgres": "belongs to PostgreSQL's data"}.items():
         done = haop("restore", "--path", str(stack.folder / path), "--latest")
-        assert (done.code, "has no such path" in " ".join(done.err.split())) == (2, True), done
+        assert (done.code, refusal in " ".join(done.err.split())) == (2, True), done
 
 
 def copy_from_before_the_move(haop, old, before_move):
