@@ -17,9 +17,7 @@ from haop.model.text import size
 from haop.system import programs
 
 FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED, NO_KEY = 1, 3, 10, 11, 12  # exit codes
-_LOCKED_BY_ANOTHER = (
-    "another machine has locked the snapshots; if it is lost, its lock expires within 30 minutes, and the job is repeated"
-)
+_LOCKED_BY_ANOTHER = "another machine has locked the snapshots; the lock of a lost machine expires in 30 minutes"
 # restic would go on for 15 minutes. Its pauses double, so one of 20 s comes after about half a minute.
 _LONG_RETRY = re.compile(r"returned error, retrying after (?:[2-5]\d(?:\.\d+)?s|\d+m[\d.]+s): (.*)")
 
