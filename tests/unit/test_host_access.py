@@ -8,13 +8,15 @@ import pytest
 from haop.core.operations.init import InitOptions, specification
 from haop.core.project import rendering
 from haop.core.runtimes.compose.preflight import obstacle
-from haop.core.runtimes.hosts.ssh import is_direct
+from haop.core.runtimes.hosts.ssh import is_direct, reverse_tunnel
 from haop.core.runtimes.hosts.stack import require_not_older
 from haop.diagnostics.doctor import gather_hosts
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model import admission
 from haop.model.admission import Entry
+from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
+from haop.model.service import Endpoint
 from tests.unit.samples.hosts import changed, document
 
 HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")
@@ -120,3 +122,12 @@ def test_etcd_is_upgraded_and_never_downgraded(had):
     require_not_older("etcd-h1", "3.6.14", had)
     with pytest.raises(Refused, match=f"has run etcd {had}"):
         require_not_older("etcd-h1", had, "3.6.14")
+
+
+def test_taken_port_of_a_tunnel_names_the_host_and_a_way_out(monkeypatch):
+    refusal = ("sh", "-c", "echo Error: remote port forwarding failed for listen port 26432")  # as OpenSSH prints it
+    monkeypatch.setattr("haop.system.ssh_command.Destination.command", lambda *_, **__: refusal)
+    tunnel = reverse_tunnel(HostSpec("h1", "ssh://h1", "10.0.0.1"), Endpoint("127.0.0.1", 26432))
+    with pytest.raises(HaopError, match="port 26432 cannot be forwarded to h1: .* remote port") as raised, tunnel:
+        pass
+    assert "haop down" in raised.value.hint

@@ -14,7 +14,7 @@ import socket
 import stat
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -90,7 +90,14 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
     forward = f"127.0.0.1:{server.port}:{server.host}:{server.port}"
     script = "echo ready; while sleep 60; do echo; done"
     argv = _destination(host).command(script, options=_FORWARDING, flags=("-R", forward))
-    with supervised(argv, environment=environment(), ready="ready"):
+    with ExitStack() as opened:
+        try:
+            opened.enter_context(supervised(argv, environment=environment(), ready="ready"))
+        except CommandFailed as error:
+            raise CommandFailed(
+                f"port {server.port} cannot be forwarded to {host.name}: {error.message}",
+                hint=f"that port must be free on {host.name}; on a former follower, run haop down in its folder",
+            ) from error
         yield
 
 
