@@ -128,6 +128,6 @@ def test_taken_port_of_a_tunnel_names_the_host_and_a_way_out(monkeypatch):
     refusal = ("sh", "-c", "echo Error: remote port forwarding failed for listen port 26432")  # as OpenSSH prints it
     monkeypatch.setattr("haop.system.ssh_command.Destination.command", lambda *_, **__: refusal)
     tunnel = reverse_tunnel(HostSpec("h1", "ssh://h1", "10.0.0.1"), Endpoint("127.0.0.1", 26432))
-    with pytest.raises(HaopError, match="port 26432 cannot be forwarded to h1: .* remote port") as raised, tunnel:
+    with pytest.raises(HaopError, match=r"port 26432 cannot be forwarded to h1: .* remote port") as raised, tunnel:
         pass
     assert "haop down" in raised.value.hint
