@@ -43,6 +43,13 @@ class ApplicationServices:
                 names = known  # some have a profile
         return " ".join(["cd", shlex.quote(override.project.folder), "&&", start_command.command(override), *names])
 
+    def are_running(self) -> bool:
+        """Return whether each service has a running container; False if that is unknown."""
+        with suppress(HaopError), other_project.opened(self._override.project.name) as docker:
+            running = {each.service for each in docker.containers() if each.state == "running" and not each.is_one_off}
+            return bool(running - {self._override.service}) and running >= {*self._to_start()}
+        return False
+
     def missing(self) -> list[str]:
         """Return the services that ran before, and that the Compose files here lack."""
         return [name for name in self._ran if name not in self._to_start()]

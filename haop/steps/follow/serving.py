@@ -154,8 +154,9 @@ class Serving:
                 self._project, starts=plan.starts_application and plan.way is PromotionKind.TAKE_BACK
             )
         if not plan.starts_application:
-            self.command = application.services.command()
-            operator.announce(f"the database takes writes; start the application now: {self.command}")
+            if not (plan.way is PromotionKind.RESUME and application.services.are_running()):
+                self.command = application.services.command()
+                operator.announce(f"the database takes writes; start the application now: {self.command}")
             application.record_stale()
             return
         try:

@@ -152,6 +152,8 @@ def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
     assert (running(source), running(follower), (follower.folder / "uploads/late").exists()) == (SERVICES, set(), True)
     follower.run("sh", "-c", re.search("start the application now: (.*)", output)[1])
     await_application(follower)
+    repeated = follower.transcript("promote", "--yes")
+    assert "start the application" not in repeated.stderr + repeated.stdout
     (follower.folder / "uploads/new").touch()
     assert "haop stops the application here" in source.transcript("follow", "--yes").stderr
     assert (running(source), policy(source), (source.folder / "uploads/new").exists()) == (set(), "no", True)
