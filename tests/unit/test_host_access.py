@@ -131,3 +131,4 @@ def test_taken_port_of_a_tunnel_names_the_host_and_a_way_out(monkeypatch):
     with pytest.raises(HaopError, match=r"port 26432 cannot be forwarded to h1: .* remote port") as raised, tunnel:
         pass
     assert "haop down" in raised.value.hint
+    assert "AllowTcpForwarding" in raised.value.hint

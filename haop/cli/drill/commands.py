@@ -125,7 +125,7 @@ def restore(
     The drill passes if the backup is whole, all indexes are sound, and the copy has exactly the writes that the test
     clients had made by then. The cluster keeps running; the disk needs space for the copy.
 
-    With --offsite it loses the machine on paper. It reads the offsite store with only the recovery file, restores the
+    With --offsite it simulates a lost machine. It reads the offsite store with only the recovery file, restores the
     database without a network, and compares it, the application's files and the images with production. It asks
     nothing, and yields to a real restore or a failover. Without room for a copy it only verifies the objects.
 

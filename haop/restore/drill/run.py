@@ -65,7 +65,7 @@ class Occasion:
 
 
 def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, progress: Progress) -> OffsiteReport:
-    """Lose the machine on paper, with these variables of the recovery file. Stores the report, and returns it.
+    """Simulate a lost machine, with these variables of the recovery file. Stores the report, and returns it.
 
     Raises:
         Refused: the project has no store, or the drill cannot run here or now.

@@ -96,7 +96,8 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
         except CommandFailed as error:
             raise CommandFailed(
                 f"port {server.port} cannot be forwarded to {host.name}: {error.message}",
-                hint=f"that port must be free on {host.name}; on a former follower, run haop down in its folder",
+                hint=f"that port must be free on {host.name}, and its sshd must have AllowTcpForwarding yes; "
+                "on a former follower, run haop down in its folder",
             ) from error
         yield
 
