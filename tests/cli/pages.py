@@ -30,6 +30,11 @@ def tour() -> list[str]:
     return found
 
 
+def without_web(commands: list[str]) -> list[str]:
+    """The README and the first steps tell a reader without Docker to leave out `--web` and `curl`."""
+    return [each.removesuffix(" --web") for each in commands if not each.startswith("curl ")]
+
+
 def assert_tour(screens: Screens, folder: Path, runtime: str) -> None:
     assert f"runtime {runtime}: " in printed_by(screens, "haop init")[0]
     assert printed_by(screens, "haop status")[0].startswith("shop is healthy")

@@ -19,6 +19,7 @@ from tests.cli.pages import (
     removed_afterwards,
     run_all,
     tour,
+    without_web,
 )
 from tests.conftest import REQUIRED
 
@@ -26,11 +27,6 @@ from tests.conftest import REQUIRED
 def tutorial() -> list[str]:
     """Without the block for a git repository, which writes to /srv."""
     return commands_in((ROOT / "docs" / "getting-started.md").read_text(), "console")
-
-
-def without_web(commands: list[str]) -> list[str]:
-    """Both pages tell a reader without Docker to leave out `--web` and `curl`."""
-    return [each.removesuffix(" --web") for each in commands if not each.startswith("curl ")]
 
 
 def merged(first: list[str], second: list[str]) -> list[str]:

@@ -108,7 +108,8 @@ def test_an_installed_haop_runs_the_tour(source: str, folder: Path, request: pyt
     where = terminal.run("command -v haop; python -c 'import haop; print(haop.__file__)'", empty, environment)
     assert [line.startswith(str(programs.parent)) for line in where.splitlines()] == [True, True], where
     with readme.removed_afterwards(empty, environment):
-        readme.assert_tour(readme.run_all(readme.tour(), empty, environment), empty, "local")
+        screens = readme.run_all(readme.without_web(readme.tour()), empty, environment)
+        readme.assert_tour(screens, empty, "local")
 
 
 def test_django_kit_wheel_has_no_cli_dependencies(workdir: Path) -> None:

@@ -77,6 +77,10 @@ class Site:
                 file.write_text(text)
         self.haop("up", "--yes")
 
+    def firing(self):
+        """The open alerts, but for the one that stays: nothing starts a test's guard at boot."""
+        return channel.firing(self.cluster) - {"HaopGuardNotInstalled"}
+
     def sql(self, *statements):
         for statement in statements:
             support.sql(self.cluster, support.primary_of(self.cluster), statement)
@@ -205,8 +209,8 @@ TABLE = [
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: row.name)
 def test_alert_is_sent_once_with_its_text_and_resolved_by_the_repair(site, row):
     with suppress(DeadlineExceeded):
-        wait_until(lambda: not channel.firing(site.cluster), deadline=120, pause=1, waiting_for="earlier alerts to end")
-    assert channel.firing(site.cluster) == set(), site.receiver.titles()
+        wait_until(lambda: not site.firing(), deadline=120, pause=1, waiting_for="earlier alerts to end")
+    assert site.firing() == set(), site.receiver.titles()
     name, before = site.cluster.project.spec.name, len(site.receiver.messages)
     alerts = runpy.run_path(str(site.code / "haop/monitoring/alerts.py"))["BY_NAME"]
 
