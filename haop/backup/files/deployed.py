@@ -163,7 +163,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
         deployed_at=deployed_at,
         declared=replace(stack, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
         data=data,
-        limits=_limits(layout, project, data, database),
+        limits=_limits(layout, project, data, database, mounts),
         users=users,
         earlier_folders={path: real for path, real in folders.items() if real != os.path.realpath(path)},
     )
@@ -259,7 +259,13 @@ def _remaining(
             yield mount
 
 
-def _limits(layout: Layout, project: ComposeProject, data: DataDirectory, database: Container | None) -> MountLimits:
+def _limits(
+    layout: Layout,
+    project: ComposeProject,
+    data: DataDirectory,
+    database: Container | None,
+    mounts: Sequence[DeclaredMount],
+) -> MountLimits:
     """Return the limits for the project's folder, with the database's present data closed."""
     folder = os.path.realpath(project.folder)
     limits = replace(layout.limits, folder=folder)
@@ -268,4 +274,8 @@ def _limits(layout: Layout, project: ComposeProject, data: DataDirectory, databa
     for mount in database.listed["Mounts"] if database else ():
         if database and mount["Source"] == data.volume:
             limits = limits.with_data(replace(data, volume=_real_folder(mount, database)))
+    # A renamed folder has taken the data along, but a container or a record still names their former path.
+    for source in (each.source for each in mounts if each.service == layout.database and each.source.startswith("./")):
+        if data.volume.endswith(f"/{os.path.normpath(source)}"):
+            limits = limits.with_data(replace(data, volume=ComposeLocation.of(project).locate(source)))
     return limits.with_data(data) if data.volume else limits

@@ -133,6 +133,17 @@ def test_new_release_gives_the_folder_although_an_unchanged_service_names_the_ol
     assert f"{PROJECT}_media" in [each.source for each in chosen.manifest.mounts]
 
 
+@pytest.mark.parametrize("has_container", [True, False], ids=["not recreated", "moved to hosts"])
+@pytest.mark.parametrize(("path", "private"), [(".", "state"), ("18/docker", "state/18/docker")])
+def test_pgdata_in_a_renamed_folder_stays_left_out(tmp_path, has_container, path, private):
+    old = write(tmp_path / "1/state/PG_VERSION", "").parents[1]
+    database = container("db", old, f"{old}/state:{DATA}", data=DataDirectory(f"{old}/state", path))
+    latest = selected(tmp_path, database)
+    new = old.rename(tmp_path / "2")
+    chosen = surveyed(latest, container("app", new, created=2), *[database] * has_container)
+    assert (locations(chosen)["."], chosen.private) == (str(new), (f"{new}/{private}",))
+
+
 def test_links_of_a_release_lead_to_the_shared_folders(tmp_path):
     new, current = write(tmp_path / "2/compose.yaml", "").parent, tmp_path / "current"
     current.symlink_to("2")
