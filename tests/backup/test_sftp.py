@@ -20,7 +20,7 @@ def outdate_kept_listing(monkeypatch, cluster, scratch):
     """Let the listing that a fetch reuses name WAL objects which the store has replaced since. Returns their names."""
     fetch, outdated = OffsiteStore.fetch, []
 
-    def fetch_after_replacement(*arguments):
+    def fetch_after_replacement(*arguments, **options):
         for listing in cluster.project.root.rglob("listing.tar"):
             shutil.unpack_archive(listing, scratch)
             objects = [line.split() for line in (scratch / "objects").read_text().splitlines()]
@@ -29,7 +29,7 @@ def outdate_kept_listing(monkeypatch, cluster, scratch):
                 outdated.append(each[1])
             (scratch / "objects").write_text("".join(f"{' '.join(each)}\n" for each in objects))
             shutil.make_archive(listing.with_suffix(""), "tar", scratch)
-        fetch(*arguments)
+        fetch(*arguments, **options)
 
     monkeypatch.setattr(OffsiteStore, "fetch", fetch_after_replacement)
     return outdated
