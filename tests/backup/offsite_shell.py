@@ -62,10 +62,10 @@ class Machine:
         (path := (self.home / name).resolve()).parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.encode() if isinstance(content, str) else content.ljust(SIZE, b"\0"))
 
-    def back_up(self, name, number, parent="-"):
+    def back_up(self, name, number, parent="-", data="data"):
         self.put(f"wal/{segment(number)}", wal(100))
-        for file in (files := ("base.tar.gz", "backup_manifest")):
-            self.put(f"backups/{name}/{file}", "data")
+        for file, content in (files := {"base.tar.gz": data, "backup_manifest": "data"}).items():
+            self.put(f"backups/{name}/{file}", content)
         sums = subprocess.check_output(("cksum", *files), cwd=self.home / "backups" / name, text=True)
         self.put(f"backups/{name}/checksums", sums)
         self.put(f"backups/{name}.info", f"{name} {parent} 1 0/{number}00028 0/{number}00060 1 1767225600.5\n")

@@ -92,10 +92,11 @@ def kill_upload(machine, folder, step):
     "name", [f"abandoned/{SECOND}/{segment(9)}.zst", f"backups/{SECOND}/base.tar.gz", f"backups/{SECOND}/PG_VERSION"]
 )
 def test_restore_right_after_a_killed_upload_gets_no_part_of_a_file(machine, folder, name):
-    machine.back_up(SECOND, 1)
+    content = os.urandom(SIZE)
+    machine.back_up(SECOND, 1, data=content if name.endswith("base.tar.gz") else "data")  # with its checksum
     (info := machine.home / f"backups/{SECOND}.info").rename(later := machine.folder / "info")
     machine.start()
-    machine.put(name, content := os.urandom(SIZE))
+    machine.put(name, content)
     if name.startswith("backups"):
         later.rename(info)
     kill_upload(machine, folder, "copy_backups")

@@ -108,12 +108,14 @@ def test_recovery_file_changes_only_after_it_has_opened_the_store(shop, store): 
     shop.set_address(URL, "s3://missing/shop")
     assert shop.up() == failed
     with socket.create_server(("127.0.0.1", 0)) as silent:  # it accepts connections, and never answers
-        shop.set_address(store.url, f"http://127.0.0.1:{silent.getsockname()[1]}")
+        shop.set_address(store.url, silent_url := f"http://127.0.0.1:{silent.getsockname()[1]}")
         assert shop.up() == failed
-    assert shop.files == [shop.kept]
+    # The service has run with these stores, and may have reached them later: their values are set aside.
+    untested = [shop.kept | {"OFFSITE_STORE": "s3://missing/shop"}, shop.kept | {"OFFSITE_ENDPOINT": silent_url}]
+    assert shop.files == [shop.kept, untested[0]]
 
     shop.set_address("[offsite]", '[offsite]\nregion = "us-east-1"')
     assert "in place of" in shop.up()[2]
     shop.file.unlink()  # as after haop join
     assert "unless you keep an identical one" in shop.up()[2]
-    assert shop.files == [shop.kept | {"OFFSITE_REGION": "us-east-1"}]
+    assert shop.files == [shop.kept | {"OFFSITE_REGION": "us-east-1"}, *untested]
