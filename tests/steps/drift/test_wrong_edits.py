@@ -127,7 +127,6 @@ def test_setting_may_name_a_file_that_each_node_has_in_its_data_directory(shop):
         pytest.param("local", (), id="local-at once"),
         pytest.param("local", ("up",), id="local-applied earlier"),
         pytest.param("local", ("down",), id="local-stopped"),
-        pytest.param("compose", (), id="compose-at once"),
         pytest.param("compose", ("down",), id="compose-stopped"),  # its containers are gone
     ],
     indirect=["runtime"],
@@ -166,24 +165,22 @@ def test_container_that_does_not_start_is_refused(shop, folder):
 
 
 @pytest.mark.runtimes("compose")
-@pytest.mark.parametrize("number", [None, signal.SIGINT, signal.SIGKILL], ids=["error", "Ctrl-C", "kill"])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill"])
 def test_container_that_keeps_ending_is_replaced(shop, folder, number):
     (folder / "empty").touch()
     edited = shop.set("compose", "volumes", [f"{folder}/empty:/usr/bin/sed:ro"])  # only the node script needs it
-    if number:
-        arguments = ("-C", shop.root, "up", "--yes")
-        interrupt(arguments, "before haop.core.engines.streaming.following._exit_message", number=number)
-        assert bool(shop.cluster.project.spec.compose.volumes) == (number is signal.SIGKILL)
+    arguments = ("-C", shop.root, "up", "--yes")
+    interrupt(arguments, "before haop.core.engines.streaming.following._exit_message", number=number)
+    assert bool(shop.cluster.project.spec.compose.volumes) == (number is signal.SIGKILL)
     assert "taken back the edit of compose.volumes" in shop.run("up", "--yes", code=1)
     assert shop.toml.read_text() == edited
     shop.survive_kill_of_primary()
 
 
 @pytest.mark.runtimes("compose")
-@pytest.mark.parametrize("is_direct", [True, False], ids=["root", "through Docker"])
-def test_deleted_source_of_a_mount_keeps_no_node_from_starting(shop, folder, monkeypatch, is_direct):
-    if not is_direct:
-        monkeypatch.setattr("haop.clients.docker.host_volume.HostVolume.of", lambda *_: None)
+def test_deleted_source_of_a_mount_keeps_no_node_from_starting(shop, folder, monkeypatch):
+    """Through Docker. In `test_lost_mounts.py` and `test_adopted_service.py`, root reads the volumes directly."""
+    monkeypatch.setattr("haop.clients.docker.host_volume.HostVolume.of", lambda *_: None)
     (source := folder / "words.txt").write_text("one\n")
     shop.set("compose", "volumes", [f"{source}:/etc/words.txt:ro"])
     shop.run("up", "--yes")

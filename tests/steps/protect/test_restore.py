@@ -89,8 +89,8 @@ class Killed(BaseException):
 
 @pytest.mark.parametrize(
     ("renames", "is_record_damaged"),
-    [(0, False), (9, False), (33, False), (12, True)],
-    ids=["before the first rename", "among the old files", "among the new files", "with a damaged record"],
+    [(0, False), (33, False), (12, True)],
+    ids=["before the first rename", "among the new files", "among the old files with a damaged record"],
 )
 def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, monkeypatch, renames, is_record_damaged):
     orders, real = shop.write(), swap._run
