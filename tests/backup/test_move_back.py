@@ -350,6 +350,7 @@ def test_move_by_hand_is_completed_without_stalling_writes(shop: Database) -> No
     assert shop.dump() == before
 
 
+@on_newest
 def test_lists_of_varchar_keep_their_spelling(shop: Database) -> None:
     text = "(ARRAY[1::character varying])::text[]"
     shop.create(

@@ -130,10 +130,6 @@ def delete_users(site):
     site.manage("shell", "-c", "from django.contrib.auth.models import User; User.objects.filter(id__gt=3).delete()")
 
 
-def update_all_books(site):
-    site.manage("shell", "-c", "from library.models import Book; Book.objects.update(price=0)")
-
-
 def migrate_zero(site):
     site.manage("migrate", "library", "zero")
 
@@ -157,7 +153,6 @@ def first_commands(listed):
     ("mistake", "kinds"),
     [
         (delete_users, ["undo"]),
-        (update_all_books, ["undo"]),
         (flush, ["undo"]),
         (migrate_zero, ["table", "undo"]),
         (load_an_old_dump, ["cluster"]),

@@ -77,7 +77,7 @@ def test_sequences_keep_their_highest_values_while_the_application_writes(runtim
         assert haop(*where, "backup", "verify").code == 0
 
 
-@pytest.mark.runtimes("local", "compose")
+@pytest.mark.runtimes("compose")  # test_documented_commands.py runs the command on lost processes
 def test_lost_nodes_skip_ids_ahead_before_they_start(runtime, haop):
     with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
         where = ("-C", str(shop.project.root))

@@ -40,6 +40,7 @@ def objects(folder):
     return {path for path in (folder / "store").rglob("*") if path.is_file()}
 
 
+@pytest.mark.parametrize("machine", ["image"], indirect=True)  # test_offsite.py runs the recipe with the installed one
 def test_store_with_leftovers_of_rclone_is_read_also_without_haop(machine, folder):
     machine.put(f"wal/{segment(2)}.partial", wal(1000))
     machine.put(f"abandoned/{SECOND}/{segment(9)}.partial", wal(10))  # PostgreSQL's own suffix
@@ -89,7 +90,14 @@ def kill_upload(machine, folder, step):
 
 
 @pytest.mark.parametrize(
-    "name", [f"abandoned/{SECOND}/{segment(9)}.zst", f"backups/{SECOND}/base.tar.gz", f"backups/{SECOND}/PG_VERSION"]
+    ("machine", "name"),
+    [
+        ("installed", f"abandoned/{SECOND}/{segment(9)}.zst"),  # this and the next go through `upload_each`
+        ("image", f"backups/{SECOND}/base.tar.gz"),
+        ("installed", f"backups/{SECOND}/PG_VERSION"),  # a plain backup is uploaded from a pipe
+        ("image", f"backups/{SECOND}/PG_VERSION"),
+    ],
+    indirect=["machine"],
 )
 def test_restore_right_after_a_killed_upload_gets_no_part_of_a_file(machine, folder, name):
     content = os.urandom(SIZE)
