@@ -21,8 +21,11 @@ from tests.steps.follow.pair import Machine, ssh_to_here
 pytestmark = pytest.mark.timeout(1500)
 
 
-@pytest.mark.runtimes("local", "compose")
-@pytest.mark.parametrize("commit", [FIFTH, LAST])
+@pytest.mark.parametrize(
+    ("runtime", "commit"),
+    [("local", LAST), ("compose", FIFTH), ("compose", LAST)],  # on processes, both guards import the same module late
+    indirect=["runtime"],
+)
 def test_cluster_fails_over_alerts_and_archives_before_and_after_up(runtime, commit):
     """The guard is a process, whose files pip replaces. In the next test it is a service, which has a copy of them."""
     address = docker_bridge_address() if runtime == "compose" else "127.0.0.1"
