@@ -91,18 +91,17 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
     kept.rename(file)
     assert LastDrill.of(shop.project).load().id == passed.id
 
-    with monkeypatch.context() as patch:  # as if production had a table and a database that the WAL has not
-        catalog = Primary.catalog
-        more = {(1, 99_999): Relation("public.ghost in template1"), (99_999, 0): Relation("the database lost")}
-        patch.setattr(Primary, "catalog", lambda self: {**catalog(self), **more})
-        assert drill(shop).problems == ("the restored copy lacks public.ghost in template1, the database lost",)
-
     shop.runtime.stop("offsite")
     monkeypatch.setattr(drill_store, "ARRIVAL_SECONDS", 3)
     arguments = (shop, recovery_file.stored(shop.project), run.Occasion(), NO_PROGRESS)
     before = store.contents(store_path(shop))
-    late = run.drill(*arguments)
+    with monkeypatch.context() as patch:  # as if production had a table and a database that the WAL has not
+        catalog = Primary.catalog
+        more = {(1, 99_999): Relation("public.ghost in template1"), (99_999, 0): Relation("the database lost")}
+        patch.setattr(Primary, "catalog", lambda self: {**catalog(self), **more})
+        late = run.drill(*arguments)
     assert (late.problems[0][:33], late.tables) == ("a commit did not reach the store ", 1)
+    assert late.problems[1:] == ("the restored copy lacks public.ghost in template1, the database lost",)
     assert store.contents(store_path(shop)) == before
 
     archive = support.largest(store, "shop/")
@@ -115,8 +114,8 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
     assert "is damaged" in " ".join(run.drill(*arguments).problems)
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, haop, monkeypatch):
+    """In containers, `test_scratch.py` has the reserve, and `test_application.py` the stream and the yielding."""
     take_backup(shop)
     sync_offsite(shop)
     with monkeypatch.context() as patch:

@@ -16,12 +16,12 @@ from haop.restore.rows.chosen import search
 from haop.restore.rows.chosen.restore import planning
 from tests.backup.recipes import Operator
 from tests.backup.support import take_backup
-from tests.conftest import NEWEST
 from tests.support import Quiet
+from tests.tiers.versions import NEWEST, OLDEST
 
-newest = pytest.mark.parametrize(
-    "shared", [NEWEST], ids="pg{}".format, indirect=True
-)  # the others read all WAL formats
+# Each version of pg_waldump has its own format, so both get inserts, updates and deletes. A case runs on one of them.
+oldest = pytest.mark.parametrize("shared", [OLDEST], ids="pg{}".format, indirect=True)
+newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True)
 PAUSE = 2.5  # longer than a pause within a run of deletes
 FEEDS = """
     CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE NOT NULL);
@@ -85,6 +85,7 @@ def delete_customer(database, number):
     in_turn(database, *(f"DELETE FROM {table} WHERE {column} = {number}" for table, column in tables))
 
 
+@oldest
 def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
     shop.write(FEEDS)
     take_backup(shop.cluster)
@@ -114,20 +115,7 @@ def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
     assert shop.rows(*OF_FEEDS) == expected
 
 
-@newest
-def test_a_row_is_found_in_a_night_without_a_backup(shop):
-    shop.write("CREATE TABLE carts (id int PRIMARY KEY)")
-    take_backup(shop.cluster)
-    shop.write("INSERT INTO carts VALUES (1)")
-    info = max(Path(shop.cluster.project.spec.sidecars["backup"].repository).glob("backups/*.info"))
-    info.write_text(f"{info.read_text().rpartition(' ')[0]} {time.time() - 24 * 3600}\n")  # it has ended a day ago
-    shop.write("DELETE FROM carts")
-    time.sleep(PAUSE)
-    in_turn(shop, *["INSERT INTO carts VALUES (2)", "DELETE FROM carts"] * 10)  # more than the search looks at
-    restore(shop, "carts", "id = 1")
-    assert shop.rows("carts") == [["(1)"]]
-
-
+@oldest
 def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     shop.write(FEEDS)  # no backup has these rows
     target, with_token = now(shop), shop.rows(*OF_FEEDS)
@@ -140,6 +128,55 @@ def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     assert shop.rows(*OF_FEEDS) == expected
     follow(shop, "restore", "rows", "users", "--where", "name = 'ana'", "--to-time", target, code=3)
     assert shop.rows(*OF_FEEDS) == with_token
+
+
+@oldest
+def test_a_row_that_was_deleted_just_after_its_parent_had_let_it_go_stays_away(shop):
+    shop.write(FEEDS)
+    target = now(shop)
+    in_turn(shop, "DELETE FROM entries WHERE id = 2", "DELETE FROM shares WHERE id = 1")
+    assert "stay away: 1 of public.shares" in restore(shop, "entries", "id = 2", "--to-time", target, code=3)
+    assert shop.rows("shares") == [["(2,3,)"]]
+
+
+@oldest
+def test_an_overwritten_row_is_found_among_similar_commits(shop):
+    shop.write(RENTALS)
+    take_backup(shop.cluster)
+    expected = shop.sql("SELECT * FROM public.address WHERE id = 5")
+    commits = [shop.commit(f"UPDATE address SET street = '007' WHERE id = {n}") for n in (4, 5, 6)]
+
+    listed = shop.haop("backup", "changes", "--table", "address", "--where", "id = 5")
+    assert {*re.findall(r"\b[0-9A-F]+/[0-9A-F]{6,}", listed)} == {commits[1]}
+    assert "street: was 'street 5', is '007'" in restore(shop, "address", "id = 5")
+    assert "nothing was changed" in restore(shop, "address", "id = 5")
+    assert shop.sql("SELECT * FROM public.address WHERE id = 5") == expected
+
+    shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
+    assert "has left street the same" in restore(shop, "address", "id = 4", "--column", "street", code=2)
+    screen = restore(shop, "address", "id = 4", "--column", "street", "--before", commits[0], "--sql-only")
+    assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("007",)]
+    shop.haop(*shlex.split(screen.rpartition(" haop ")[2]))
+    rows = shop.sql("SELECT street, phone FROM public.address WHERE id IN (4, 6) ORDER BY id")
+    assert rows == [("street 4", "later"), ("007", "phone 6")]
+
+    shop.write("UPDATE address SET street = 'wrong' WHERE id = 8")
+    shop.sql("VACUUM FULL public.address")
+    assert "cannot follow" in restore(shop, "address", "id = 8", code=2)
+
+
+@newest
+def test_a_row_is_found_in_a_night_without_a_backup(shop):
+    shop.write("CREATE TABLE carts (id int PRIMARY KEY)")
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO carts VALUES (1)")
+    info = max(Path(shop.cluster.project.spec.sidecars["backup"].repository).glob("backups/*.info"))
+    info.write_text(f"{info.read_text().rpartition(' ')[0]} {time.time() - 24 * 3600}\n")  # it has ended a day ago
+    shop.write("DELETE FROM carts")
+    time.sleep(PAUSE)
+    in_turn(shop, *["INSERT INTO carts VALUES (2)", "DELETE FROM carts"] * 10)  # more than the search looks at
+    restore(shop, "carts", "id = 1")
+    assert shop.rows("carts") == [["(1)"]]
 
 
 @newest
@@ -188,14 +225,6 @@ def test_taking_back_only_the_later_of_two_updates_is_no_success(shop):
     time.sleep(PAUSE)
     shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
     assert f"unknown: commit {mistake} of " in restore(shop, "address", "id = 4", code=3)
-
-
-def test_a_row_that_was_deleted_just_after_its_parent_had_let_it_go_stays_away(shop):
-    shop.write(FEEDS)
-    target = now(shop)
-    in_turn(shop, "DELETE FROM entries WHERE id = 2", "DELETE FROM shares WHERE id = 1")
-    assert "stay away: 1 of public.shares" in restore(shop, "entries", "id = 2", "--to-time", target, code=3)
-    assert shop.rows("shares") == [["(2,3,)"]]
 
 
 @newest
@@ -326,31 +355,6 @@ def test_a_reused_key_is_a_conflict_and_gets_no_children(shop):
     assert "another row has this key" in restore(shop, "customer", "id = 7", "--to-time", target, code=2)
     restore(shop, "rental", "customer = 7", "--to-time", target, "--skip-conflicts", code=3)
     assert shop.rows("customer", "rental") == later[1:3]
-
-
-def test_an_overwritten_row_is_found_among_similar_commits(shop):
-    shop.write(RENTALS)
-    take_backup(shop.cluster)
-    expected = shop.sql("SELECT * FROM public.address WHERE id = 5")
-    commits = [shop.commit(f"UPDATE address SET street = '007' WHERE id = {n}") for n in (4, 5, 6)]
-
-    listed = shop.haop("backup", "changes", "--table", "address", "--where", "id = 5")
-    assert {*re.findall(r"\b[0-9A-F]+/[0-9A-F]{6,}", listed)} == {commits[1]}
-    assert "street: was 'street 5', is '007'" in restore(shop, "address", "id = 5")
-    assert "nothing was changed" in restore(shop, "address", "id = 5")
-    assert shop.sql("SELECT * FROM public.address WHERE id = 5") == expected
-
-    shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
-    assert "has left street the same" in restore(shop, "address", "id = 4", "--column", "street", code=2)
-    screen = restore(shop, "address", "id = 4", "--column", "street", "--before", commits[0], "--sql-only")
-    assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("007",)]
-    shop.haop(*shlex.split(screen.rpartition(" haop ")[2]))
-    rows = shop.sql("SELECT street, phone FROM public.address WHERE id IN (4, 6) ORDER BY id")
-    assert rows == [("street 4", "later"), ("007", "phone 6")]
-
-    shop.write("UPDATE address SET street = 'wrong' WHERE id = 8")
-    shop.sql("VACUUM FULL public.address")
-    assert "cannot follow" in restore(shop, "address", "id = 8", code=2)
 
 
 @newest
