@@ -91,11 +91,13 @@ def test_wheel_runs_in_a_clean_environment(wheel: Path, workdir: Path) -> None:
 
 @pytest.mark.usefixtures("default_timings")
 @pytest.mark.timeout(600)
-def test_an_installed_haop_runs_the_tour(folder: Path) -> None:
-    """On processes, with the PostgreSQL of the extra `local`. From the git URL, pip builds the last commit's wheel."""
-    if not (shutil.which("git") and (CHECKOUT / ".git").exists()):
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_an_installed_haop_runs_the_tour(source: str, folder: Path, request: pytest.FixtureRequest) -> None:
+    """On processes, with the PostgreSQL of the extra `local`. The git URL installs the last commit."""
+    if source == "git" and not (shutil.which("git") and (CHECKOUT / ".git").exists()):
         pytest.skip("needs git and a clone")
-    url = CHECKOUT.as_uri().replace("file://", "git+file://localhost")  # Debian 12's pip needs a host
+    repository = CHECKOUT.as_uri().replace("file://", "git+file://localhost")  # Debian 12's pip needs a host
+    url = request.getfixturevalue("wheel").as_uri() if source == "wheel" else repository
     programs, empty = folder / "venv" / "bin", folder / "empty"
     run_checked(sys.executable, "-m", "venv", str(programs.parent), cwd=folder)
     run_checked(str(programs / "pip"), "install", "--quiet", f"haop[local] @ {url}", cwd=folder)

@@ -31,7 +31,7 @@ MIGRATION = "ALTER TABLE attachment ADD CHECK (current_setting('application_name
 def test_protected_stack_returns_with_the_image_of_its_digest(folder):
     """The tag has moved twice since the target. `test_ladder.py` restores the latest state of a protected stack."""
     require_engine()  # for its registry
-    with gitea_to("gitea") as (forge, (first, second)), stores.seaweedfs(folder, first.host.gateway) as store:
+    with gitea_on(2) as (forge, (first, second)), stores.seaweedfs(folder, first.host.gateway) as store:
         for shell in (first, second):
             serve_registry(shell.host, folder)
         first.edit(COMPOSE_FILE, "haop-test-gitea", PUBLISHED)
@@ -49,8 +49,7 @@ def test_protected_stack_returns_with_the_image_of_its_digest(folder):
 
 
 def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
-    """`restore/machine/test_files.py` restores the latest state of an adopted stack."""
-    with gitea_to("stacks/forge") as (forge, (first, second)), stores.sftp(folder, first.host.gateway) as store:
+    with gitea_on(3) as (forge, (first, _, third)), stores.sftp(folder, first.host.gateway) as store:
         first.edit(COMPOSE_FILE, "image: haop-test-gitea", "build: image")
         first.run("mkdir", "image")
         build(first, 1)
@@ -58,19 +57,20 @@ def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
         early = upload(forge, "Before the deployment")  # only the snapshots of version 2 have these files
         target = datetime.now(UTC).isoformat()
         build(first, 2)
-        deploy_and_back_up(forge)
+        saved = deploy_and_back_up(forge)
         lose_the_first_host(forge)
 
-        restore_the_first_version(forge, second, recovery, early, "--to-time", target)
+        restore_the_latest_state(forge, recovery, saved)
+        restore_the_first_version(forge, third, recovery, early, "--to-time", target)
 
 
 @contextmanager
-def gitea_to(new_folder):
+def gitea_on(count):
     """Yield Gitea on the first host, and each host's user. Each host has only the base of the application's image."""
     require_hosts()
-    with lab.hosts(2, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
+    with lab.hosts(count, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
         forge = Forge(hosts)
-        shells = forge.first, Account(hosts[1], "ben", 1001, new_folder)
+        shells = [*forge.shells, *(Account(host, "carla", 1002, "stacks/forge") for host in hosts[2:])]
         for shell in shells:
             shell.create()
             shell.install()
@@ -118,11 +118,12 @@ def set_up(forge, command, store):
 
 
 def deploy_and_back_up(forge):
-    """Start version 2 with its migration, and take a snapshot."""
+    """Start version 2 with its migration, and return the uploads that a snapshot has."""
     forge.start_application(forge.first)
     sql(forge.first, MIGRATION)
-    upload(forge, "After the deployment")
+    saved = upload(forge, "After the deployment")
     forge.first.haop("backup")
+    return saved
 
 
 def lose_the_first_host(forge):
@@ -136,23 +137,35 @@ def lose_the_first_host(forge):
     forge.first.host.power_off()
 
 
+def restore_the_latest_state(forge, recovery, saved):
+    assert "may be missing" in restore(forge.second, recovery)
+    assert_works(forge, forge.second, version=2, listed={*forge.uploads}, opening=saved)
+    forge.second.host.power_off()
+
+
 def restore_the_first_version(forge, shell, recovery, early, *target):
-    """Run the one command on an empty host."""
+    # A host that has restored the latest state was lost at once, so its line in the store may lack the older WAL.
+    restore(shell, recovery, "--line", "original", *target)
+    assert_works(forge, shell, version=1, listed=early, opening=early)
+
+
+def restore(shell, recovery, *target):
+    """Run the one command on an empty host, and return its output."""
     assert ([*shell.file().iterdir()], shell.run("docker", "ps", "--all", "--quiet")) == ([], "")
     shell.write_files({RECOVERY_FILE: recovery})
-    shell.transcript("restore", "--from", RECOVERY_FILE, "--production", "--yes", *target)
-    assert_works(forge, shell, early)
+    done = shell.transcript("restore", "--from", RECOVERY_FILE, "--production", "--yes", *target)
+    return " ".join((done.stderr + done.stdout).split())
 
 
-def assert_works(forge, shell, uploads):
+def assert_works(forge, shell, *, version, listed, opening):
     client = forge.await_application(shell)
-    assert shell.run("docker", "compose", "exec", "-T", "app", "cat", "/version") == "1"
+    assert shell.run("docker", "compose", "exec", "-T", "app", "cat", "/version") == str(version)
     with_password = forge.client(shell)
     with_password.headers = {"Authorization": f"Basic {b64encode(f'owner:{PASSWORD}'.encode()).decode()}"}
     assert with_password.request("GET", "/api/v1/user")["login"] == "owner"
     assert client.fetch("GET", "/api/v1/repos/owner/shop/raw/README.md").startswith("# shop")
-    assert client.listed() == uploads
+    assert client.listed() == listed
     client.write(new := f"On {shell.host.name}")
-    assert client.read() >= {*uploads, new}
+    assert client.read() >= {*opening, new}
     assert "files: " in shell.haop("backup")
     shell.await_finding(None)

@@ -280,10 +280,11 @@ def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
         sync_offsite(cluster)
         assert [each["line"] for each in CURRENT.json(project, "backup", "list", "--offsite")["lines"]] == ["original"]
         CURRENT.run(project, "down")
-        place, port = project.with_name(f"{project.name}-30"), f"--first-port={support.free_ports(2)}"
-        CURRENT.run(project, "copy", str(place), "--offsite", "--to-time", times[30].isoformat(), port)
-        with cleaned_up(place):
-            assert rows(place) == [*range(1, 31)]
+        for last, moment in times.items():
+            place, port = project.with_name(f"{project.name}-{last}"), f"--first-port={support.free_ports(2)}"
+            CURRENT.run(project, "copy", str(place), "--offsite", "--to-time", moment.isoformat(), port)
+            with cleaned_up(place):
+                assert rows(place) == [*range(1, last + 1)]
         (empty := project.with_name("empty")).mkdir()
         kept = next(project.glob(".haop/*-recovery.env"))
         CURRENT.run(empty, "restore", "--from", str(kept), "--to-time", times[10].isoformat(), "--yes")

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from haop.backup import commands
+from haop.backup.choice import Target
 from haop.core.cluster import Cluster
 from haop.core.project import load, toml_text
 from haop.model.service import State
@@ -14,6 +15,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import (
     await_archived,
     cleaned_up,
+    restored_rows,
     rows,
     take_backup,
     time_between_commits,
@@ -46,6 +48,7 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             write(new, 11, 20)
             newest = take_backup(new)
             await_archived(new)
+            assert restored_rows(new, Target()) == {*range(1, 21)}
             before_drop = time_between_commits().isoformat()
             support.sql(new, support.primary_of(new), "DROP TABLE ledger", database="shop")
             listed = haop("-C", "new", "backup", "changes", "--json")
