@@ -45,7 +45,8 @@ class ApplicationServices:
 
     def are_running(self) -> bool:
         """Return whether each service has a running container; False if that is unknown."""
-        with suppress(HaopError), other_project.opened(self._override.project.name) as docker:
+        name = self._override.project.name
+        with suppress(HaopError), other_project.opened(name) as docker:  # the command to start them shows why
             running = {each.service for each in docker.containers() if each.state == "running" and not each.is_one_off}
             return bool(running - {self._override.service}) and running >= {*self._to_start()}
         return False
