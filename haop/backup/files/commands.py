@@ -24,7 +24,7 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
     With `full` it reads every file again, and repairs known damage.
 
     Raises:
-        Degraded: the snapshot has failed, or is not complete.
+        Degraded: the snapshot has failed or is not complete, or the repository is damaged.
     """
     try:
         if not (task := _task(cluster, operator)):
@@ -35,7 +35,9 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
             with operator.step("drop the damaged parts of the snapshots") as report:
                 repairs = task.repository.run(Repair(of_snapshots=False), bool, report)
         with operator.step("back up the application's files") as report:
-            taken = task.take_snapshot(lambda: wal_position(cluster), report, name=name, rereads=full, repairs=repairs)
+            taken = task.take_snapshot(
+                lambda: wal_position(cluster), report, name=name, rereads=full, repairs=repairs, checks=not repairs
+            )
         if repairs:
             _complete_repair(task, operator)
     except HaopError as error:
@@ -44,6 +46,8 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
         operator.warn(findings.loss(after), "haop explain file-backup-anew")
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
+    if after.damage:  # also that of an earlier test: snapshots share their data
+        raise Degraded(findings.damage(after), hint=findings.damage_hint(after))
     if new := task.new_mounts(after, task.containers()):
         message = f"the snapshot of the application's files lacks new mounts: {', '.join(new)}"
         raise Degraded(message, hint=mounts.new_mounts_hint(new))

@@ -66,8 +66,8 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
         yield Finding(
             code="file-backup-damaged",
             severity=Severity.ERROR,
-            message=f"the snapshots of the application's files are damaged: {status.damage}",
-            hint=f"store the files again, {where or 'with: '}haop backup --full",
+            message=damage(status),
+            hint=damage_hint(status, where),
         )
     if status.loss and now - status.lost_at < 7 * DAY:
         # Without a hint, which would change the exit code of `haop status --strict`.
@@ -79,6 +79,18 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
             hint=new_mounts_hint(status.new_mounts, where or "run: "),
         )
+
+
+def damage(status: Status) -> str:
+    """Return the message about damaged snapshots."""
+    return f"the snapshots of the application's files are damaged: {status.damage}"
+
+
+def damage_hint(status: Status, where: str = "") -> str:
+    """Return how to get a whole snapshot again. `where` precedes the command."""
+    if status.refuses_deletion:
+        return "a store that refuses deletions needs a new prefix; see: haop explain file-backup-damaged"
+    return f"store the files again, {where or 'with: '}haop backup --full"
 
 
 def loss(status: Status) -> str:

@@ -80,6 +80,7 @@ class Take:
     emptied: tuple[Contents, ...] = ()  # likewise
     missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
     rereads: bool = False  # also unchanged files
+    checks: bool = False  # the repository's structure afterwards
     inspection: Inspect | None = Inspect()  # None during a repair, which stores the missing data again
 
 
@@ -95,6 +96,7 @@ class Taken:
     problems: tuple[str, ...]  # with single files
     refuses_deletion: bool
     began: float = 0  # as in `Snapshot`; 0 if restic does not say
+    damage: str = ""  # that `Take.checks` has found
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

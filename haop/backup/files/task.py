@@ -110,6 +110,7 @@ class Task:
         name: str = "",
         rereads: bool = False,
         repairs: bool = False,
+        checks: bool = False,
     ) -> Taken:
         """Take a snapshot; `position` asks for the WAL's. Raises `HaopError` if there is none afterwards."""
         while self.repository.is_busy():  # the manifest would be outdated after a long wait
@@ -146,6 +147,7 @@ class Task:
                 emptied=before.emptied,
                 missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
                 rereads=rereads,
+                checks=checks,
                 inspection=None if repairs else _inspection(before),
             )
             sources = {each.location: each.path for each in outermost(manifest.mounts)}
@@ -175,6 +177,7 @@ class Task:
                 names_loss=bool(taken.lacking),
                 sqlite_files=taken.sqlite_files,
                 refuses_deletion=taken.refuses_deletion,
+                damage=taken.damage or status.damage,
             )
         )
         return taken

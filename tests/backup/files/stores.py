@@ -34,10 +34,10 @@ class Files:
         variables = {"OFFSITE_ENDPOINT": store.url, "OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY}
         self.connect(f"s3://{BUCKET}/shop", variables, as_of)
 
-    def take(self, inspection=None):
+    def take(self, inspection=None, **fields):
         manifest = Manifest(project={}, project_name="", database="db", user=0, group=0, mounts=(self.mount,))
         job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
-        job = replace(job, inspection=inspection or Inspect())
+        job = replace(job, inspection=inspection or Inspect(), **fields)
         return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
 
     def restored(self, choice=None):

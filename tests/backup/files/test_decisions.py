@@ -117,6 +117,12 @@ def test_status_decides_the_due_jobs_and_the_findings(changes, due, codes):
     assert [each.code.removeprefix("file-backup-") for each in found] == codes.split()
 
 
+@pytest.mark.parametrize(("is_locked", "way_out"), [(False, "haop backup --full"), (True, "a new prefix")])
+def test_hint_of_damage_names_a_repair_only_where_the_store_allows_it(is_locked, way_out):
+    (found,) = findings.assess(replace(FRESH, damage="a pack", refuses_deletion=is_locked), HOUR, NOW, is_local=True)
+    assert way_out in found.hint
+
+
 def test_mounts_go_where_compose_will_look_for_them():
     sources = {".": "/old/a", "./in": "/old/a/in", "/old/a/fixed": "/old/a/fixed", "../up": "/old/up"}
     sources |= {f"{PROJECT}_media": "a_media", "shared": "shared"}

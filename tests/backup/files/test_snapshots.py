@@ -234,8 +234,27 @@ def test_damage_is_found_and_a_full_backup_repairs_it(stack):
 
     assert "files: " in stack.haop("backup", "verify", code=3)
     assert stack.problems(3) == ["file-backup-damaged"]
+    assert "haop backup --full" in stack.haop("backup", code=3)  # although the structure is whole
     stack.haop("backup", "--full")
 
+    assert stack.problems(0) == []
+    assert restored(stack, "uploads/video").read_bytes() == content
+
+
+def test_backup_finds_a_truncated_pack_and_index_and_its_hint_repairs_them(stack):
+    project = load(stack.project)
+    poll(lambda: STATUS.read(project).checked_at, deadline=180, waiting_for="the guard's first prune and test")
+    before = {*stack.repository.rglob("*")}
+    (uploads(stack) / "video").write_bytes(content := os.urandom(3 * 2**20))
+    stack.haop("backup")
+    for objects in ("haop-files/data/*/*", "haop-files/index/*"):
+        os.truncate(max({*stack.repository.glob(objects)} - before, key=os.path.getsize), 100)
+
+    said = stack.haop("backup", code=3)
+
+    assert "haop backup --full" in said
+    assert stack.problems(3) == ["file-backup-damaged"]
+    stack.haop("backup", "--full")
     assert stack.problems(0) == []
     assert restored(stack, "uploads/video").read_bytes() == content
 

@@ -1,5 +1,6 @@
 """restic's container with each kind of offsite store."""
 
+import os
 import time
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -41,14 +42,21 @@ def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
     files.take()
     write(files.folder / "second", "text")
 
-    assert files.take().refuses_deletion
+    taken = files.take(checks=True)
 
+    assert (taken.refuses_deletion, taken.damage) == (True, "")
     assert files.repository.run(Prune(keep_seconds=0), int, print) == 0
     assert files.repository.run(Check(reads_all=False), str, print) == ""
     assert store.overwrites == []
     assert [name for name in store.contents(f"{BUCKET}/shop") if "/locks/" in name] == []
     files.connect_s3(store, as_of=datetime.now(UTC))  # it lists no versions
     assert files.restored() == described(files.folder)
+
+    files.connect_s3(store)
+    store.locked = False
+    truncate(store, "/data/")
+    store.locked = True
+    assert "unexpected file size" in files.take(checks=True).damage
 
 
 def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
@@ -135,6 +143,8 @@ def test_sftp_store_is_listed_and_needs_the_pinned_host_key(files, folder, serve
             files.take()
         files.take(Inspect(is_loss_reported=True))
         assert files.restored() == described(files.folder)
+        os.truncate(max(folder.rglob("repository-2/data/*/*"), key=os.path.getsize), 100)
+        assert "unexpected file size" in files.take(checks=True).damage
 
         other = replace(files.repository.store, host_keys=(new_key(folder / "other"),))
         files.repository = replace(files.repository, store=other)
@@ -148,12 +158,29 @@ def delete(store, part):
             store.bucket.Object(name).delete()
 
 
+def truncate(store, part):
+    for name, content in store.contents(f"{BUCKET}/shop").items():
+        if part in name:
+            store.bucket.put_object(Key=name, Body=content[:100])
+
+
+def test_check_after_a_snapshot_locks_only_to_confirm_damage_that_the_cache_hides(files, store):
+    def locks():
+        return sum(method == "PUT" and "/locks/" in url for method, url, _ in store.requests)
+
+    assert (files.take(checks=True).damage, locks()) == ("", 1)  # that of the snapshot
+    truncate(store, "/index/")
+    assert "error loading index" in files.take(checks=True).damage
+    assert locks() == 3
+
+
 @pytest.mark.parametrize(
     ("part", "reason", "left"),
     [
         ("/keys/", "the key", 0),
         ("/config", "the configuration", 0),
         ("/data/", "data of", 1),
+        ("/index/", "data of", 1),
         ("/haop-files/", "^restic's repository", 0),
         ("/snapshots/", "the newest snapshot", 0),
     ],

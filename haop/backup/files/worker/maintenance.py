@@ -58,11 +58,24 @@ def check(repositories: Repositories, job: Check) -> str:
 
 def find_damage(restic: Restic, job: Check) -> str:
     """Verify the structure, and read a sample of the data or all. Return the damage."""
-    data = "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}"
-    output = restic.run("check", data, accepted=[FAILED])
+    return _check(restic, "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}")
+
+
+def find_structural_damage(restic: Restic) -> str:
+    """Verify the indexes, the trees and the size of each pack, without the cache, which a restore lacks.
+
+    The lock of a check is exclusive, and would collide with another machine's snapshot. So it is taken only to confirm
+    damage, which may be that machine's prune.
+    """
+    return _check(restic, "--no-lock") and _check(restic)
+
+
+def _check(restic: Restic, *options: str) -> str:
+    output = restic.run("check", *options, accepted=[FAILED])
     if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
         raise HaopError(output.reason)
-    return next(filter(None, output.errors), output.reason).partition("\n")[0][:200] if output.code else ""
+    first = next(filter(None, output.errors), output.reason).removeprefix("error: ")
+    return first.partition("\n")[0][:200] if output.code else ""
 
 
 def repair(repositories: Repositories, job: Repair) -> bool:
