@@ -8,14 +8,18 @@ from tests.releases.versions import CURRENT
 
 # The releases disagree here; /2 has every key of /1.
 SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
+# The commands of `Tour.move`.
+CHANGE_OF_PRIMARY = ("switchover", "drill failover", "drill show", "drill history", "events")
 
 
 @pytest.mark.timeout(1500)
 @pytest.mark.runtimes("local", "compose", ci="local")  # Compose prints keys of its own
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
+    if runtime != "local":
+        promised -= {key for key in golden.read("json-local") if key.startswith(CHANGE_OF_PRIMARY)}
     assert promised
-    gone = sorted(promised - json_keys(CURRENT, runtime))
+    gone = sorted(promised - json_keys(CURRENT, runtime, changes_primary=runtime == "local"))
     assert not gone, f"Users rely on these. To add new keys: python -m tests.releases.golden --json {runtime}"
 
 

@@ -150,7 +150,7 @@ class Tour:
             self.visit("drill alert", "--heartbeat")
 
 
-def json_keys(version: Version, runtime: str) -> set[str]:
+def json_keys(version: Version, runtime: str, *, changes_primary: bool = True) -> set[str]:
     """The JSON keys on that runtime. The local runtime covers most documents; the others add their own."""
     with project_of(version, runtime) as project:
         tour = Tour(version, project)
@@ -159,7 +159,8 @@ def json_keys(version: Version, runtime: str) -> set[str]:
         start(version, project)
         tour.read_only_commands()
         tour.visit("up", code=baseline_exit_code(project))
-        tour.move()
+        if changes_primary:
+            tour.move()
         if runtime == "local":
             tour.repair()
             tour.drill()
