@@ -27,14 +27,21 @@ _STATISTICS = "SELECT count(*) FROM pg_stats WHERE schemaname = 'public'"
 
 
 def test_dump_loses_nothing(runtime):
+    """Not even a type that pg_upgrade rejects, or a membership that another superuser has granted."""
     with old_cluster(runtime, 15) as cluster:
         fill(cluster)
         add_name_that_is_not_utf8(cluster)
+        sql(cluster, "CREATE TABLE public.handlers AS SELECT 'now'::regproc AS handler")
+        sql(cluster, "CREATE ROLE boss SUPERUSER; CREATE ROLE team; SET ROLE boss; GRANT team TO shop")
+        assert "passed" in haop(cluster, "upgrade", *to(runtime, 16), "--by-dump", "--check").stdout
         with writing(cluster) as ledger:
             upgrade(cluster, *to(runtime, 16), "--by-dump")
             ledger.await_write()
         ledger.assert_whole(cluster)
         assert_contents(cluster, 16)
+        assert sql(cluster, "SELECT handler::text, pg_has_role('shop', 'team', 'member') FROM public.handlers") == [
+            ("now", True)
+        ]
         assert sql(cluster, _STATISTICS, "legacy") == [(1,)]
 
 

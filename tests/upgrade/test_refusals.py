@@ -68,15 +68,12 @@ def test_collation_of_another_c_library(shop):
     sql(shop, "DROP TABLE public.sorted")
 
 
-def test_type_that_pg_upgrade_rejects_is_named_and_a_dump_can_carry_it(shop):
+def test_type_that_pg_upgrade_rejects_is_named(shop):
     sql(shop, "CREATE TABLE public.handlers (handler regproc)")
     said = refusal(shop)
     assert "public.handlers.handler" in said
     assert "reg* data types" in said
-    # A dump must also carry a membership that another superuser has granted.
-    sql(shop, "CREATE ROLE boss SUPERUSER; CREATE ROLE team; SET ROLE boss; GRANT team TO shop")
-    assert "passed" in haop(shop, "upgrade", "--to", "18", "--by-dump", "--check").stdout
-    sql(shop, "DROP TABLE public.handlers; DROP ROLE team, boss")
+    sql(shop, "DROP TABLE public.handlers")
 
 
 def test_prepared_transaction_that_a_dump_would_lose(shop):
