@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+import sys
 from contextlib import contextmanager
 
 from haop.system.waiting import wait_until
@@ -22,6 +23,20 @@ def succeed(haop, *arguments):
     done = haop(*arguments)
     assert done.code == 0, done.out + done.err
     return done
+
+
+def adopt(stack, *options):
+    """Adopt the stack, and return the output. For a module's fixture, which cannot use the fixture `haop`."""
+
+    def haop(*arguments):
+        argv = (sys.executable, "-m", "haop", *arguments)
+        return subprocess.run(
+            argv, cwd=stack.folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+        )
+
+    done = stack.adopt(haop, *options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
 
 
 def fail_over(stack):

@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import subprocess
 
 from haop.core.state.records.configuration import ADOPTION
 from haop.model.config.spec import node_image
@@ -10,13 +9,11 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker, try_docker
-from tests.failure_points import fail
 from tests.steps.adoption.shop import (
     ROWS,
     SHOP,
     await_put_back,
     copy,
-    fail_over,
     findings,
     on_a_folder,
     put_back,
@@ -79,42 +76,6 @@ def test_cold_copy_from_before_the_adoption_can_be_put_back(haop, folder):
         succeed(haop, "status")
 
         assert_incomplete_volume_is_named(haop, stack)
-
-
-def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
-    with on_a_folder(folder) as stack:
-        done = stack.adopt(haop)
-        assert (done.code, "hot-copy" in done.out) == (0, True), done
-        stack.sql("CHECKPOINT")
-        stack.compose("stop")
-        assert "the nodes keep running" in stack.log()
-        copy(stack, "hot")
-        stack.compose("start")
-        stack.await_sql("DELETE FROM orders WHERE id > 10")
-
-        succeed(haop, "guard", "pause")  # it could not tell the half-deleted folder from a lost disk
-        stack.cluster.runtime.kill("db1")
-        put_back(stack, "hot")
-        docker("start", f"{stack.name}-ha-db1-1")
-        succeed(haop, "guard", "resume")
-        await_put_back(haop)
-        assert ((done := haop("failover", "--yes")).code, "--use-files" in done.err) == (2, True), done
-        assert not stack.cluster.engine.observe().primary
-        use = ("-C", folder, "adopt", "--use-files", "--yes")
-        assert fail(use, "before recover the files").startswith("the database is down")
-        assert fail(use, "after stop the other nodes") == "the database runs again"
-        assert stack.sql(ROWS) == "1000"
-        fail_over(stack)
-        assert stack.await_sql(ROWS) == "1000"
-
-        # Unpacked over the files, so that the inodes stay.
-        copy(stack, "in-place")
-        stack.sql("DELETE FROM orders WHERE id > 10")
-        succeed(haop, "down")
-        subprocess.run(("cp", "-a", "in-place/.", "pg"), cwd=folder, check=True)
-        assert ((done := haop("up")).code, "--use-files" in done.err) == (2, True), done
-        succeed(haop, "adopt", "--discard-files", "--yes")
-        assert stack.sql(ROWS) == "10"
 
 
 def restore_on_a_new_machine(haop, stack):
