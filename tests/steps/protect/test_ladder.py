@@ -1,5 +1,6 @@
-"""Adoptions of a protected container that do not succeed at once, and the way back from a cluster."""
+"""Adoptions of a protected container that do not succeed at once, the way back from a cluster, and a lost machine."""
 
+import shutil
 import subprocess
 
 import pytest
@@ -46,41 +47,6 @@ def test_failed_adoptions_leave_the_container_protected(haop, monkeypatch):
             assert shop.sql("TABLE pg_replication_slots") == ""
 
 
-def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store():
-    with plain() as shop, Store(docker_bridge()).running() as store:
-        project, copied = shop.folder / f"{shop.name}-safe", shop.repository / "offsite.backups"
-
-        def await_upload():
-            newest = max(shop.repository.glob("backups/*.info")).stem
-            wait_until(lambda: copied.exists() and newest in copied.read_text(), deadline=240, waiting_for="the upload")
-
-        shop.protect("--name", project.name)
-        with (project / "haop.toml").open("a") as config, (project / ".env").open("a") as env:
-            config.write(f'\n[offsite]  # ask Ana\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n')
-            env.write(f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
-        shop.haop("up")
-        await_upload()
-        command = adoption(shop.container)
-        with subprocess.Popen((*HAOP, *command), cwd=shop.folder, stderr=subprocess.PIPE, text=True) as killed:
-            assert any("apply the configuration" in line for line in killed.stderr)
-            killed.kill()
-        assert "no backups and alerts" in shop.haop("-C", project.name, "backup", code=2)
-        orders = shop.write()
-        assert shop.sql("TABLE pg_replication_slots") == ""
-
-        done = shop.haop(*command, "--json")
-        assert (done["done"], done["folder"]) == (True, str(project))
-        assert f"haop protect {shop.container}" in shop.haop("-C", project.name, "adopt", "--undo", "--yes")
-        assert (shop.sql(ROLES), shop.sql("SHOW wal_keep_size"), shop.orders()) == ("shop", "0", orders)
-        shop.haop("protect", shop.container, "--yes")
-
-        await_upload()
-        assert (shop.repository / "offsite.line").read_text().split()[0] == "original"
-        assert shop.haop("backup", "list").count("can be restored") == 1
-        assert "ask Ana" in (project / "haop.toml").read_text()
-        assert shop.haop("events").count("protect db done") == 2
-
-
 def test_container_starts_on_a_backup_of_its_upgraded_cluster():
     with plain(image="postgres:15") as shop:
         shop.haop(*adoption(), "--backup", str(shop.repository))
@@ -100,3 +66,65 @@ def test_container_starts_on_a_backup_of_its_upgraded_cluster():
         assert shop.docker("exec", shop.container, *over_network) == str(orders)
         shop.haop("protect", "--undo", "--yes")
         assert shop.sql(ROLES) == "shop"
+
+
+def await_upload(shop):
+    newest, copied = max(shop.repository.glob("backups/*.info")).stem, shop.repository / "offsite.backups"
+    wait_until(lambda: copied.exists() and newest in copied.read_text(), deadline=240, waiting_for="the upload")
+
+
+@pytest.fixture(scope="module")
+def with_store():
+    """Its tests come last, so that the store runs only for them."""
+    with plain() as shop, Store(docker_bridge()).running() as store:
+        shop.project = shop.folder / f"{shop.name}-safe"
+        shop.protect("--name", shop.project.name)
+        with (shop.project / "haop.toml").open("a") as config, (shop.project / ".env").open("a") as env:
+            config.write(f'\n[offsite]  # ask Ana\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n')
+            env.write(f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
+        shop.haop("up")
+        await_upload(shop)
+        yield shop
+
+
+def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store(with_store):
+    shop, project = with_store, with_store.project
+    command = adoption(shop.container)
+    with subprocess.Popen((*HAOP, *command), cwd=shop.folder, stderr=subprocess.PIPE, text=True) as killed:
+        assert any("apply the configuration" in line for line in killed.stderr)
+        killed.kill()
+    assert "no backups and alerts" in shop.haop("-C", project.name, "backup", code=2)
+    orders = shop.write()
+    assert shop.sql("TABLE pg_replication_slots") == ""
+
+    done = shop.haop(*command, "--json")
+    assert (done["done"], done["folder"]) == (True, str(project))
+    assert f"haop protect {shop.container}" in shop.haop("-C", project.name, "adopt", "--undo", "--yes")
+    assert (shop.sql(ROLES), shop.sql("SHOW wal_keep_size"), shop.orders()) == ("shop", "0", orders)
+    shop.haop("protect", shop.container, "--yes")
+
+    await_upload(shop)
+    assert (shop.repository / "offsite.line").read_text().split()[0] == "original"
+    assert shop.haop("backup", "list").count("can be restored") == 1
+    assert "ask Ana" in (project / "haop.toml").read_text()
+    assert shop.haop("events").count("protect db done") == 2
+
+
+def test_lost_machine_comes_back_from_the_offsite_store(with_store):
+    shop = with_store
+    orders = shop.write()
+    shop.haop("backup", "--full")
+    shop.docker("restart", f"{shop.project.name}-offsite-1")  # it begins with an upload
+    await_upload(shop)
+
+    shop.remove()
+    for lost in (shop.repository, shop.project / ".haop"):
+        shutil.rmtree(lost)
+    shop.repository.mkdir()
+    shop.up()
+    assert "in the offsite store" in shop.haop("restore", "cluster", "--latest", "--dry-run")
+    shop.haop("restore", "cluster", "--latest", "--yes")
+
+    assert shop.orders() == orders
+    assert "OFFSITE_PASSWORD" in shop.haop("protect", "--undo", "--yes")
+    assert "to open it" in (shop.project / ".env").read_text()

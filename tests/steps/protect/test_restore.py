@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 import subprocess
 
 import pytest
@@ -12,8 +11,6 @@ from haop.restore import application
 from haop.steps.protect import swap
 from haop.steps.protect.records import SWAP
 from haop.system.waiting import wait_until
-from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.bridge import docker_bridge
 from tests.steps.protect.stack import DATA, protected
 
 pytestmark = pytest.mark.timeout(900)
@@ -201,30 +198,3 @@ def test_own_major_upgrade_refuses_a_restore_and_can_be_accepted(shop):
     shop.docker("compose", "down", "--volumes")
     shop.haop("restore", "--latest", "--yes")
     assert shop.orders() == orders
-
-
-def test_lost_machine_comes_back_from_the_offsite_store(shop):
-    with Store(docker_bridge()).running() as store:
-        with (shop.project / "haop.toml").open("a") as config, (shop.project / ".env").open("a") as env:
-            config.write(f'\n[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n')
-            env.write(f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
-        orders = shop.write()
-        shop.haop("backup", "--full")
-        newest = max(shop.repository.glob("backups/*.info")).stem
-        shop.haop("up")
-        copied = shop.repository / "offsite.backups"
-        wait_until(
-            lambda: copied.exists() and newest in copied.read_text(), deadline=240, pause=1, waiting_for="the upload"
-        )
-
-        shop.remove()
-        for lost in (shop.repository, shop.project / ".haop"):
-            shutil.rmtree(lost)
-        shop.repository.mkdir()
-        shop.up()
-        assert "in the offsite store" in shop.haop("restore", "cluster", "--latest", "--dry-run")
-        shop.haop("restore", "cluster", "--latest", "--yes")
-
-        assert shop.orders() == orders
-        assert "OFFSITE_PASSWORD" in shop.haop("protect", "--undo", "--yes")
-        assert "to open it" in (shop.project / ".env").read_text()
