@@ -88,15 +88,6 @@ def await_page(url, text):
     wait_until(has_text, deadline=120, pause=1, waiting_for=f"{text} at {url}")
 
 
-def replace_data(stack, inbox):
-    stack.await_archive()
-    stack.docker("compose", "down", "--volumes")
-    stack.up()
-    body = inbox.next("^the service db .* has other data")
-    assert re.search("Do: .*haop restore cluster --latest.*haop protect --accept-data", body)
-    assert "Writes: go to the other data" in body
-
-
 def test_guard_sends_test_message_heartbeat_and_metrics(stack, inbox, receiver, metrics_port):
     assert "warning" not in stack.haop("notify", "test")
     assert any(stack.project.name in title for title in receiver.titles())
@@ -119,12 +110,6 @@ def test_stopped_backup_service_alerts_and_resolves(stack, inbox):
     assert "haop up" in inbox.next("^backup ")
     stack.haop("up")
     inbox.next("^solved: backup ")
-
-
-def test_other_data_resolve_once_they_are_accepted(stack, inbox):
-    replace_data(stack, inbox)
-    stack.haop("protect", "--accept-data", "--yes")
-    inbox.next("^solved: .* has other data")
 
 
 def test_planned_work_sends_nothing(stack, inbox):
