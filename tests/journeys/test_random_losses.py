@@ -11,7 +11,11 @@ from tests.journeys.losses import trial
 from tests.journeys.losses.histories import named
 from tests.releases.versions import CURRENT, released
 
-MATRIX_SEED = "305"
+# It loses the machine only at its end: each loss costs a host and a restore.
+IN_MATRIX = (
+    "305:step=protect,store=s3,postgres=18,data=shared-folder,drill=off,"
+    "killed-upload,new-folder+snapshot,removed-restic-data,backup"
+)
 CHOSEN = os.environ.get("HAOP_LOSSES", "6-17")
 
 pytestmark = pytest.mark.timeout(1800)
@@ -28,7 +32,7 @@ def version():
 
 @pytest.mark.parametrize(
     "history",
-    [*named(MATRIX_SEED), *(pytest.param(each, marks=pytest.mark.soak) for each in named(CHOSEN))],
+    [*named(IN_MATRIX), *(pytest.param(each, marks=pytest.mark.soak) for each in named(CHOSEN))],
     ids=lambda history: history.seed,
 )
 def test_restore_on_an_empty_host_has_all_that_was_promised(history, version, folder):
