@@ -1,5 +1,6 @@
-"""Each part of an adopted stack is removed in turn: `haop status` names it, and its first hint restores everything.
+"""Each part of an adopted stack is removed: `haop status` names it, and its first hint restores everything.
 
+The parts of a group in `TOGETHER` are removed at once, and each other part alone.
 `HAOP_PARTS="volume network"` chooses the parts whose description has one of these words in it.
 """
 
@@ -56,6 +57,12 @@ volumes:
   data:
 """
 COMMAND = re.compile(r"(?:^|: |, then )((?:haop|docker) [^,;(]+)")
+# Neither the primary nor the application's address needs these, and `haop up` creates them all in the same way.
+TOGETHER = (
+    rf"container {CLUSTER}-(db2|backup|guard|notify)-1",
+    rf"volume {CLUSTER}_(db2|backup|guard|notify)_secrets",
+    rf"volume {CLUSTER}_haop_(project|records)",
+)
 
 
 class Part(NamedTuple):
@@ -212,17 +219,21 @@ def assert_writes_and_has_all_rows(stack):
     assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged rows are lost"
 
 
-def remove_and_restore(stack, part):
+def remove_and_restore(stack, parts):
     shell = stack.shell
-    if stack.sql("SHOW cluster_name") != part.primary:
+    if stack.sql("SHOW cluster_name") != parts[0].primary:
         shell.haop("switchover", "--yes")
         stack.await_write()
-    before = stack.parts()
+    before, removed = stack.parts(), set()
     with stack.guard_frozen():
-        stack.remove(part, before[Part(part.kind, part.name)])
+        for part in parts:
+            users = before[Part(part.kind, part.name)]
+            stack.remove(part, [name for name in users if name not in removed])
+            removed.update(users)
         message, hint = first_problem(shell.status())
     print(f"{message}\nhint: {hint}")
-    assert part.name in message, f"haop status does not name it: {message}"
+    unnamed = [part.name for part in parts if part.name not in message]
+    assert not unnamed, f"haop status does not name {unnamed}: {message}"
     follow(shell, hint)
 
     assert_writes_and_has_all_rows(stack)
@@ -233,13 +244,18 @@ def remove_and_restore(stack, part):
 
 
 def chosen(stack):
+    """Return the lists of parts that are removed at once."""
     parts = [*stack.parts(), Part("volume", ADOPTED_VOLUME, primary="db2")]
     assert {part.kind for part in parts} == {"container", "network", "volume", "image", "directory", "folder"}
     words = os.environ.get("HAOP_PARTS", "").split()
     if words:
         parts = [part for part in parts if any(word in str(part) for word in words)]
     assert parts, "HAOP_PARTS matches no part"
-    return sorted(parts)
+    groups = {}
+    for part in sorted(parts):
+        group = next((each for each in TOGETHER if re.fullmatch(each, f"{part.kind} {part.name}")), part)
+        groups.setdefault(group, []).append(part)
+    return [*groups.values()]
 
 
 def test_status_names_each_removed_part_and_its_first_hint_restores_everything(folder):
@@ -250,11 +266,12 @@ def test_status_names_each_removed_part_and_its_first_hint_restores_everything(f
             left = left or chosen(stack)
             try:
                 while left:
-                    part, begun = left.pop(0), time.monotonic()
-                    remove_and_restore(stack, part)
-                    print(f"restored {part}: {time.monotonic() - begun:.0f} s", flush=True)
+                    parts, begun = left.pop(0), time.monotonic()
+                    names = ", ".join(map(str, parts))
+                    remove_and_restore(stack, parts)
+                    print(f"restored {names}: {time.monotonic() - begun:.0f} s", flush=True)
             except (AssertionError, DeadlineExceeded) as error:
-                failures.append(f"without the {part}: {error}")
+                failures.append(f"without the {names}: {error}")
                 print(failures[-1], flush=True)
             if not failures:  # the restored parts have what the way back needs
                 stack.shell.haop("adopt", "--undo", "--yes")
