@@ -5,6 +5,7 @@ import re
 import shlex
 import sys
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 
 import pytest
@@ -39,15 +40,20 @@ def users():
         anna.haop("protect", "db", "--backup=../backups", "--yes")
         anna.install()
 
-        shop, wiki = Root(host, "/srv/shop"), Root(host, "/srv/wiki")
-        client = {"image": IMAGE, "init": True, "command": ["sh", "-c", "sleep infinity; psql -U postgres"]}
-        start_stack(shop, client=client, search=DATABASE)
-        assert "here            up to " in shop.haop("protect", "db", "--backup=/srv/backups/shop", "--yes")
-        start_stack(wiki)
-        wiki.haop("adopt", "db", "--yes")
+        with ThreadPoolExecutor() as pool:  # no other test uses the second core
+            protection = pool.submit(protect_shop, Root(host, "/srv/shop"))
+            start_stack(wiki := Root(host, "/srv/wiki"))
+            wiki.haop("adopt", "db", "--yes")
+            protection.result()
         root.haop("init", "local", "--runtime=local")
         root.haop("-C", "local", "up")
         yield root, anna
+
+
+def protect_shop(shop):
+    client = {"image": IMAGE, "init": True, "command": ["sh", "-c", "sleep infinity; psql -U postgres"]}
+    start_stack(shop, client=client, search=DATABASE)
+    assert "here            up to " in shop.haop("protect", "db", "--backup=/srv/backups/shop", "--yes")
 
 
 @pytest.fixture
@@ -156,12 +162,14 @@ def test_renamed_and_copied_folders_are_one_project(root):
     assert {*found["projects"]} == {ANNAS, LOCAL, "/srv/store/shop-ha", WIKI}
 
 
-@pytest.mark.parametrize("folder", [SHOP, WIKI])
-def test_project_with_a_lost_folder_is_examined_and_its_hint_leads_out(root, folder):
-    root.run("rm", "--recursive", folder)
-    (problem,) = listed(root)["projects"][folder]["problems"]
-    root.haop(*shlex.split(problem["hint"].partition(": haop ")[2].partition(";")[0]))
-    assert listed(root)["projects"][folder]["problems"] == []
+def test_projects_with_lost_folders_are_examined_and_their_hints_lead_out(root):
+    root.run("rm", "--recursive", SHOP, WIKI)
+    problems = column(listed(root), "problems")
+    for folder in (SHOP, WIKI):
+        (problem,) = problems[folder]
+        root.haop(*shlex.split(problem["hint"].partition(": haop ")[2].partition(";")[0]))
+    problems = column(listed(root), "problems")
+    assert (problems[SHOP], problems[WIKI]) == ([], [])
 
 
 def test_state_directory_that_is_lost_or_all_that_is_left_is_listed(root):
