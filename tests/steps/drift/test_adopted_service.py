@@ -12,6 +12,7 @@ from tests.conftest import require_compose
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
 from tests.failure_points import interrupt
+from tests.guard.conftest import await_healthy
 from tests.monitoring.receiver import Receiver
 from tests.steps.adoption.shop import ROWS, SHOP, fail_over
 from tests.steps.drift.shop import Shop
@@ -130,7 +131,7 @@ def test_wrong_edit_leaves_haop_toml_and_its_correction_is_carried(shop):
     stack.edit('volumes: ["./', 'volumes: ["./empty:/usr/bin/sed:ro", "./')  # only the node script needs it
     assert "taken back the edit of compose.volumes" in shop.script("up --carry-edits --yes", code=1)
     assert shop.toml.read_text() == before
-    fail_over(stack)
+    await_healthy(stack.cluster)
 
     interrupt(
         ("-C", stack.folder, "up", "--carry-edits", "--yes"),

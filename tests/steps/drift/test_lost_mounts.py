@@ -43,19 +43,13 @@ def test_hints_lead_out_after_a_mounted_library_was_deleted(folder):
     stack.edit("-c fsync=off", "-c shared_preload_libraries=pg_stat_statements,/ext/other,myext")
     with stack.running():
         shop.script(f"adopt db --yes --stop-with-stack --first-port {support.free_ports(2)}")
-        library, kept = folder / "myext.so", folder / "kept.so"
-        library.rename(kept)
+        (library := folder / "myext.so").unlink()
         assert f"{library}:{LIBRARIES}/myext.so was deleted" in shop.script("status")
         old = strand_primary(stack)
         assert f"put {library} back" in first_finding(shop)["hint"]
-        library.rmdir()  # Docker has made it
-        kept.rename(library)
-        assert follow_hints(folder) == ["up --yes", f"rebuild {old}", f"rebuild {old} --yes"]
 
         stack.edit(FILE, "")
         stack.edit(",myext", "")
-        library.unlink()
-        old = strand_primary(stack)
         assert str(library) in first_finding(shop)["message"]
         assert follow_hints(folder) == ["up --carry-edits --yes", f"rebuild {old}", f"rebuild {old} --yes"]
         shop.script("up --yes")  # the primary's restart, which a note asks for

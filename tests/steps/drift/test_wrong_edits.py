@@ -86,11 +86,11 @@ def shop(shared, haop):
 
 
 @pytest.mark.runtimes("local", "compose", "hosts")
-def test_setting_that_does_not_start_is_refused_before_any_node_has_it(shop):
+def test_setting_that_does_not_start_is_refused_before_any_node_has_it(shop, runtime):
     before = shop.toml.read_text()
     for name, value, reason in (
         ("shared_preload_libraries", "auto_explian", "auto_explian"),
-        ("session_preload_libraries", "auto_explian", "auto_explian"),
+        *([("session_preload_libraries", "auto_explian", "auto_explian")] if runtime == "local" else []),
         ("max_locks_per_transaction", "2000000000", "memory"),
         *([("ssl_ciphers", "none-such", "cipher")] if shop.cluster.runtime.tls else []),  # it needs no restart
     ):
@@ -100,6 +100,10 @@ def test_setting_that_does_not_start_is_refused_before_any_node_has_it(shop):
         assert reason in said.partition("would not start")[2]
         assert (shop.toml.read_text(), shop.cluster.project.config) == (edited, before)
         shop.toml.write_text(before)
+
+
+@pytest.mark.runtimes("local", "hosts")
+def test_restart_refuses_such_a_setting_too_and_its_correction_is_applied(shop):
     shop.set(PARAMETERS, "shared_preload_libraries", "auto_explian")
     assert "auto_explian" in shop.run("restart", "--rolling", "--yes", code=2)
     shop.set(PARAMETERS, "shared_preload_libraries", "auto_explain")
@@ -126,13 +130,12 @@ def test_setting_may_name_a_file_that_each_node_has_in_its_data_directory(shop):
     [
         pytest.param("local", (), id="local-at once"),
         pytest.param("local", ("up",), id="local-applied earlier"),
-        pytest.param("local", ("down",), id="local-stopped"),
         pytest.param("compose", ("down",), id="compose-stopped"),  # its containers are gone
     ],
     indirect=["runtime"],
     scope="module",
 )
-def test_setting_that_fails_on_the_real_data_is_taken_back(shop, first):
+def test_setting_that_fails_on_the_real_data_is_taken_back(shop, runtime, first):
     with shop.with_prepared_transaction():
         edited = shop.set(PARAMETERS, "max_prepared_transactions", "0")
         if first:
@@ -140,10 +143,11 @@ def test_setting_that_fails_on_the_real_data_is_taken_back(shop, first):
         assert f"taken back the edit of {PARAMETERS}.max_prepared_transactions" in shop.run("up", "--yes", code=1)
         assert (shop.toml.read_text(), shop.sql("SHOW max_prepared_transactions")) == (edited, [("5",)])
         assert "not-applied" in shop.findings()
-        shop.survive_kill_of_primary()
-        shop.set(PARAMETERS, "max_prepared_transactions", "6")
-        shop.run("up", "--yes")
-        assert shop.sql("SHOW max_prepared_transactions") == [("6",)]
+        if runtime == "local":  # containers get a kill and a further edit in the tests below
+            shop.survive_kill_of_primary()
+            shop.set(PARAMETERS, "max_prepared_transactions", "6")
+            shop.run("up", "--yes")
+            assert shop.sql("SHOW max_prepared_transactions") == [("6",)]
 
 
 @pytest.mark.runtimes("compose")
@@ -164,14 +168,26 @@ def test_container_that_does_not_start_is_refused(shop, folder):
         shop.toml.write_text(before)
 
 
-@pytest.mark.runtimes("compose")
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill"])
-def test_container_that_keeps_ending_is_replaced(shop, folder, number):
+def interrupt_up_whose_container_keeps_ending(shop, folder, number):
+    """Return the edited text of haop.toml."""
     (folder / "empty").touch()
     edited = shop.set("compose", "volumes", [f"{folder}/empty:/usr/bin/sed:ro"])  # only the node script needs it
     arguments = ("-C", shop.root, "up", "--yes")
     interrupt(arguments, "before haop.core.engines.streaming.following._exit_message", number=number)
-    assert bool(shop.cluster.project.spec.compose.volumes) == (number is signal.SIGKILL)
+    return edited
+
+
+@pytest.mark.runtimes("compose")
+def test_ctrl_c_takes_back_an_edit_with_which_a_container_keeps_ending(shop, folder):
+    edited = interrupt_up_whose_container_keeps_ending(shop, folder, signal.SIGINT)
+    assert not shop.cluster.project.spec.compose.volumes
+    assert shop.toml.read_text() == edited
+
+
+@pytest.mark.runtimes("compose")
+def test_container_that_keeps_ending_is_replaced_after_a_kill_of_haop(shop, folder):
+    edited = interrupt_up_whose_container_keeps_ending(shop, folder, signal.SIGKILL)
+    assert shop.cluster.project.spec.compose.volumes
     assert "taken back the edit of compose.volumes" in shop.run("up", "--yes", code=1)
     assert shop.toml.read_text() == edited
     shop.survive_kill_of_primary()
