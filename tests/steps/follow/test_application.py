@@ -107,14 +107,51 @@ def await_application(machine):
     assert policy(machine) == "always"
 
 
-def test_application_moves_with_its_last_file_before_the_standby(pair):
+def snapshots(machine):
+    repository = nodes_of(machine).cluster.project.whole.spec.sidecars["backup"].repository
+    return {*Path(repository).glob("haop-files/snapshots/*")}
+
+
+def await_snapshot(machine):
+    await_scheduled_snapshot(nodes_of(machine).cluster.project)
+    assert machine.status()["files_backed_up_at"]
+
+
+@pytest.fixture(scope="module")
+def handed_over(pair):
+    """The former source, the promoted machine, and the steps. Before, `web` got a new name for its database.
+
+    Its tests are consecutive: each of the others promotes again.
+    """
     source, follower = by_role(pair)
+    await_snapshot(source)
+    follower.run("docker", "compose", "up", "--detach", "db")  # as on a former source
+    file = source.folder / "compose.yaml"
+    text = file.read_text().replace("  db:\n", "  db:\n    networks: {default: {aliases: [database]}}\n", 1)
+    file.write_text(text.replace("@db/", "@database/"))
     done = follower.transcript("promote", answer="y")
-    steps = done.stderr + done.stdout
+    return source, follower, done.stderr + done.stdout
+
+
+def test_application_moves_with_its_last_file_and_an_added_name_before_the_standby(handed_over):
+    source, follower, steps = handed_over
     assert steps.index("ok start the application") < steps.index("ok set up roles and slots")
     assert (running(source), policy(source)) == (set(), "no")
     assert (running(follower), policy(follower), web(follower)["RestartCount"]) == (SERVICES, "always", 0)
     assert (follower.folder / "uploads/last").read_text() == (source.folder / "uploads/last").read_text()
+
+
+def test_only_the_promoted_machine_takes_snapshots(handed_over):
+    source, follower, _ = handed_over
+    before, upload = snapshots(source), follower.folder / "uploads/after the promotion"
+    upload.write_text("an upload")
+    make_snapshot_due(nodes_of(source).cluster.project.whole, time.time())
+    for _ in range(2):  # meanwhile the former source has looked at its schedule, too
+        await_snapshot(follower)
+    assert snapshots(source) == before != set()
+    upload.unlink()
+    follower.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
+    assert upload.read_text() == "an upload"
 
 
 def test_source_runs_the_application_after_each_interruption(pair):
@@ -157,37 +194,6 @@ def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
     (follower.folder / "uploads/new").touch()
     assert "haop stops the application here" in source.transcript("follow", "--yes").stderr
     assert (running(source), policy(source), (source.folder / "uploads/new").exists()) == (set(), "no", True)
-
-
-def snapshots(machine):
-    repository = nodes_of(machine).cluster.project.whole.spec.sidecars["backup"].repository
-    return {*Path(repository).glob("haop-files/snapshots/*")}
-
-
-def await_snapshot(machine):
-    await_scheduled_snapshot(nodes_of(machine).cluster.project)
-    assert machine.status()["files_backed_up_at"]
-
-
-def test_promoted_machine_gets_a_name_that_was_added_on_the_source_and_alone_takes_snapshots(pair):
-    source, follower = by_role(pair)
-    await_snapshot(source)
-    follower.run("docker", "compose", "up", "--detach", "db")  # as on a former source
-    file = source.folder / "compose.yaml"
-    text = file.read_text().replace("  db:\n", "  db:\n    networks: {default: {aliases: [database]}}\n", 1)
-    file.write_text(text.replace("@db/", "@database/"))
-    follower.haop(*START)
-    assert (running(follower), web(follower)["RestartCount"]) == (SERVICES, 0)
-
-    before, upload = snapshots(source), follower.folder / "uploads/after the promotion"
-    upload.write_text("an upload")
-    make_snapshot_due(nodes_of(source).cluster.project.whole, time.time())
-    for _ in range(2):  # meanwhile the former source has looked at its schedule, too
-        await_snapshot(follower)
-    assert snapshots(source) == before != set()
-    upload.unlink()
-    follower.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
-    assert upload.read_text() == "an upload"
 
 
 def test_retired_password_in_the_files_is_named_and_not_set_again(pair):
