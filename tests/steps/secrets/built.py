@@ -65,6 +65,10 @@ def exposed(folder, *projects):
     return in_layers(f"{folder.name}-app", secrets) | in_mount(folder, secrets)
 
 
+def notes(stack, command):
+    return [each for each in stack.haop(command, "--json")["findings"] if each["code"] == "secrets-exposed"]
+
+
 def _found(contents, secrets):
     assert any(CODE.encode() in each for each in contents), "the search does not see the application's files"
     return {name for name, value in secrets.items() if any(value in each for each in contents)}

@@ -1,7 +1,6 @@
 """No image and no mount of an application has a secret of haop, at any step from `haop protect` to the undo."""
 
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -9,7 +8,7 @@ from tests import support
 from tests.copies import assert_refused, copy_of
 from tests.releases.versions import LAST, released
 from tests.steps.protect.stack import plain
-from tests.steps.secrets.built import add_built_application, exposed, removing_image, secrets_of
+from tests.steps.secrets.built import add_built_application, exposed, notes, removing_image, secrets_of
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -19,10 +18,6 @@ def stack():
     with plain() as made, removing_image(made.folder):
         add_built_application(made)
         yield made
-
-
-def notes(stack, command):
-    return [each for each in stack.haop(command, "--json")["findings"] if each["code"] == "secrets-exposed"]
 
 
 def test_image_and_mount_have_no_secret_from_protect_over_adopt_and_back(stack):
@@ -42,18 +37,6 @@ def test_image_and_mount_have_no_secret_from_protect_over_adopt_and_back(stack):
     stack.protect()
     assert (exposed(stack.folder, stack.project), stack.write()) == (set(), 1001)
     assert [*private.parent.glob(f"{stack.name}*")] == [(stack.project / ".env").resolve().parent]
-
-
-def test_adoption_in_place_keeps_its_secrets_out_also_after_git_clean(stack):
-    stack.run("git", "init")
-    stack.run("git", "add", "--all")
-    stack.haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
-    assert exposed(stack.folder, stack.project) == set()
-
-    stack.run("git", "clean", "-fdx")
-    stack.haop("adopt", "db", "--yes")
-
-    assert (exposed(stack.folder, stack.project), stack.write()) == (set(), 1001)
 
 
 def test_links_survive_sed_a_copy_and_the_loss_of_their_folder(stack):
@@ -82,16 +65,6 @@ def test_links_survive_sed_a_copy_and_the_loss_of_their_folder(stack):
     private = env.resolve().parent
     stack.haop("protect", "--undo", "--yes")
     assert (stack.project.exists(), private.exists()) == (False, False)
-
-
-def test_later_edit_is_reported_and_a_stack_without_such_a_mount_has_plain_files():
-    with plain() as stack:
-        stack.protect()
-        assert (any(map(Path.is_symlink, stack.project.iterdir())), notes(stack, "status")) == (False, [])
-
-        stack.edit(volumes=[*stack.service["volumes"], "..:/above:ro"])
-
-        assert "a mount of db" in notes(stack, "status")[0]["message"]
 
 
 @pytest.mark.parametrize("command", ["protect", "adopt"])

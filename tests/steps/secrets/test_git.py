@@ -1,19 +1,27 @@
-"""git takes only the settings of a protected stack, and `haop join` gives each checkout the rest."""
+"""A stack that builds nothing has plain files. git takes only the settings, and `haop join` gives the rest."""
 
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
 from tests.steps.protect.stack import HAOP, plain, protected
+from tests.steps.secrets.built import notes
 
 pytestmark = pytest.mark.timeout(900)
 
 
 @pytest.fixture(scope="module")
-def stack():
+def neighbour():
+    with protected() as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def stack(neighbour):
     """One of two protected stacks: with only one, `haop join` would not have to choose."""
-    with protected(), plain() as made:
+    with plain() as made:
         made.run("git", "init")
         commit(made, "installed")
         made.protect()
@@ -35,6 +43,14 @@ def assert_join_leads_out(stack, folder):
     stack.haop("-C", str(folder), "join")
     assert (folder / stack.project.name / ".env").is_file()
     stack.haop("-C", str(folder), "up")
+
+
+def test_later_edit_is_reported_and_a_stack_without_such_a_mount_has_plain_files(neighbour):
+    assert (any(map(Path.is_symlink, neighbour.project.iterdir())), notes(neighbour, "status")) == (False, [])
+
+    neighbour.edit(volumes=[*neighbour.service["volumes"], "..:/above:ro"])
+
+    assert "a mount of db" in notes(neighbour, "status")[0]["message"]
 
 
 def test_each_checkout_gets_the_files_back_with_haop_join(stack):

@@ -1,4 +1,4 @@
-"""A built application goes on to a second machine, and to several hosts, with no secret in its image."""
+"""An adopted application has no secret in its image: on a second machine, after `git clean`, and over hosts."""
 
 import pytest
 
@@ -15,12 +15,27 @@ from tests.steps.secrets.built import add_built_application, exposed, removing_i
 pytestmark = pytest.mark.timeout(1500)
 
 
+def adopt(stack):
+    stack.port = support.free_ports(10)
+    stack.haop("adopt", "db", "--yes", "--first-port", str(stack.port))
+
+
 @pytest.fixture
 def stack():
     with plain() as made, removing_image(made.folder):
         add_built_application(made)
-        made.port = support.free_ports(10)
-        made.haop("adopt", "db", "--yes", "--first-port", str(made.port))
+        adopt(made)
+        yield made
+
+
+@pytest.fixture(scope="module")
+def checkout():
+    """An adopted stack whose folder is a git repository. The last test moves its database away."""
+    with plain() as made, removing_image(made.folder):
+        add_built_application(made)
+        made.run("git", "init")
+        made.run("git", "add", "--all")
+        adopt(made)
         yield made
 
 
@@ -44,13 +59,23 @@ def test_second_machine_builds_the_application_without_secrets(stack):
                 support.destroy(Cluster.of(load(project).whole))
 
 
-def test_project_over_hosts_has_no_secret_in_the_applications_folder(stack):
+def test_adoption_in_place_keeps_its_secrets_out_also_after_git_clean(checkout):
+    assert exposed(checkout.folder, checkout.project) == set()
+
+    checkout.run("git", "clean", "-fdx")
+    checkout.haop("adopt", "db", "--yes")
+
+    assert (exposed(checkout.folder, checkout.project), checkout.write()) == (set(), 1001)
+
+
+def test_project_over_hosts_has_no_secret_in_the_applications_folder(checkout):
+    stack, orders = checkout, checkout.orders()
     root = stack.folder / f"{stack.project.name}-moved"
     with move_target(Cluster.of(load(stack.project)), root):
         stack.haop("move", str(root), "--yes")
-        assert (exposed(stack.folder, stack.project, root), stack.write()) == (set(), 1001)
+        assert (exposed(stack.folder, stack.project, root), stack.write()) == (set(), orders + 1)
 
         stack.run("rm", f"{root}/.env", f"{root}/.haop")  # as `git clean -x` does
         stack.haop("join")
 
-        assert (exposed(stack.folder, stack.project, root), stack.write()) == (set(), 1002)
+        assert (exposed(stack.folder, stack.project, root), stack.write()) == (set(), orders + 2)
