@@ -28,7 +28,7 @@ SPREAD = {
     "copy": ([], [], [EDITED]),
     "drills": ([], [], [EDITED]),
     "chores": ([BROKEN], [UNPACKED, OVERWRITTEN], [EDITED]),
-    "refusals": ([BROKEN], [OVERWRITTEN], []),
+    "refusals": ([BROKEN], [], []),
     "restart": ([], [], [EDITED]),
     "up": ([EDITED], [OVERWRITTEN], []),
     "down": ([], [UNPACKED], [BROKEN]),
@@ -38,7 +38,8 @@ SPREAD = {
 def looking_cases() -> Iterator:
     yield from (pytest.param("compose", state, marks=pytest.mark.ci) for state in STATES)
     # An overwritten folder has the values of an edited one. An unpacked one would be another local cluster.
-    yield from (("local", state) for state in (BROKEN, COPIED, OVERWRITTEN))
+    # The sequences of SPREAD have a broken one on processes.
+    yield from (("local", state) for state in (COPIED, OVERWRITTEN))
     yield "hosts", UNPACKED  # even its applied copy is stale
 
 
