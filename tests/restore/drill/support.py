@@ -12,6 +12,9 @@ from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID
 from tests.steps.protect.stack import HAOP
 
+TWO_BLOCKS = 32 + 2 * (65536 + 16)  # of the cipher: an object that is cut there can still be decrypted
+_END_PAUSES = "cd /tmp/haop && rm -f paused.copy_changes paused.copy_backups"  # as in journeys/offsite_service.py
+
 
 @contextmanager
 def started(folder, *options):
@@ -58,6 +61,26 @@ def drill(folder, sql, upload, *options, code=0):
         if process.poll() is None:
             upload()
         return report_of(process, code)
+
+
+def sandboxes(stack):
+    return stack.docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name=^{stack.name}.*-drill-").split()
+
+
+def await_scheduled(stack, count):
+    """Return a stack's reports once it has so many. Until a drill restores, the offsite service does not pause."""
+    wake = ("exec", f"{stack.project.name}-offsite-1", "sh", "-c", _END_PAUSES)
+
+    def reports():
+        running = sandboxes(stack)
+        # A command would take the CPU from the drill, which has the lowest priority.
+        if not running and len(found := stack.haop("drill", "history", "--json")["offsite"]) >= count:
+            return found
+        if len(running) < 2:  # the first sandbox only waits for the store
+            stack.docker(*wake, code=None)
+        return None
+
+    return wait_until(reports, deadline=400, pause=5, waiting_for="the scheduled drill")
 
 
 @contextmanager

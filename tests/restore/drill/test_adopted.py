@@ -7,19 +7,11 @@ from tests.backup.files.application import add_application, uploads, write
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
 from tests.monitoring.receiver import Receiver
-from tests.restore.drill.support import assert_proved
+from tests.restore.drill.support import assert_proved, await_scheduled
 from tests.restore.machine.machines import remove
 from tests.steps.protect.stack import HAOP, plain
 
 pytestmark = pytest.mark.timeout(1200)
-
-
-def await_drills(stack, count):
-    def reports():
-        found = stack.haop("drill", "history", "--json")["offsite"]
-        return found if len(found) >= count else None
-
-    return wait_until(reports, deadline=400, pause=5, waiting_for="the scheduled drill")
 
 
 def test_each_store_gets_a_drill_and_a_failure_is_an_alert(monkeypatch):
@@ -31,7 +23,7 @@ def test_each_store_gets_a_drill_and_a_failure_is_an_alert(monkeypatch):
         adopt = ("adopt", "db", "--backup", str(stack.repository), "--backup-files", "--yes", "--offsite")
         try:
             assert "downloads about " in stack.haop(*adopt, f"s3://{BUCKET}/first")
-            (first,) = await_drills(stack, 1)
+            (first,) = await_scheduled(stack, 1)
             assert (first["verdict"], first["tables"], first["sampled_files"] > 3) == ("passed", 1, True), first
             assert_proved(lambda *command: stack.run(*HAOP, *command, code=None).stdout, stack.project.name, first)
 
@@ -41,7 +33,7 @@ def test_each_store_gets_a_drill_and_a_failure_is_an_alert(monkeypatch):
             add_application(stack, "/cache")
             stack.docker("compose", "exec", "app", "touch", "/cache/unsaved")
             stack.haop("adopt", "db", "--yes", "--offsite", f"s3://{BUCKET}/second", code=None)
-            second, _ = await_drills(stack, 2)
+            second, _ = await_scheduled(stack, 2)
             assert (second["store"], second["verdict"]) == (f"s3://{BUCKET}/second", "missed"), second
             assert stack.haop("status", "--json", code=3)["offsite"]["answer"] == "no"
 

@@ -5,6 +5,7 @@ import signal
 import threading
 from contextlib import contextmanager
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.backup.files.application import add_application, fill, uploads, write
 from tests.backup.store import BUCKET, KEY, KEY_ID, READ_ONLY_KEY_ID, Store
 from tests.bridge import docker_bridge
 from tests.restore.drill import support
+from tests.restore.drill.support import sandboxes
 from tests.steps.protect.stack import plain
 from tests.support import replaced_text
 
@@ -46,10 +48,6 @@ def drill(stack, *options, code=0):
     return support.drill(stack.folder, in_maintenance(stack), partial(upload, stack), *options, code=code)
 
 
-def sandboxes(stack):
-    return stack.docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name=^{stack.name}.*-drill-").split()
-
-
 @contextmanager
 def without_guard(stack):
     """Else it would take the snapshot that a deployment makes due."""
@@ -60,71 +58,39 @@ def without_guard(stack):
         stack.docker("start", stack.guard)
 
 
-def test_plan_states_the_bytes_and_the_first_drill_runs_by_itself(stack):
+@pytest.fixture(scope="module")
+def first_report(stack):
+    """The report of the scheduled drill. After it the store has a backup and a snapshot."""
+    (report,) = support.await_scheduled(stack, 1)
+    return report
+
+
+def test_plan_states_the_bytes_and_the_first_drill_runs_by_itself(stack, first_report):
+    report = first_report
     assert "every 30 d (offsite.drill_every) downloads about " in stack.plan
-
-    def history():
-        return stack.haop("drill", "history", "--json")["offsite"]
-
-    (report,) = wait_until(history, deadline=400, pause=5, waiting_for="the scheduled drill")
     assert (report["verdict"], report["operator"], report["method"]) == ("passed", "the schedule", "restore"), report
+    assert (report["problems"], report["tables"], report["sampled_files"] >= 6) == ([], 2, True), report
     assert "a lost machine comes back" in stack.haop("drill", "show")
 
 
-def test_drill_with_a_read_only_key_passes_and_its_server_is_isolated(stack, tmp_path):
-    seen, over = {}, threading.Event()
-    server = f"{stack.project.name}-offsite-drill-server"
-
-    def watch():
-        while not over.wait(0.1):
-            if text := stack.docker("inspect", server, code=None).strip("[]\n"):
-                seen["container"] = json.loads(text)
-            for line in stack.docker("top", server, "-eo", "pid,ni,args", code=None).splitlines():
-                if " -D " in line and "restore_command" in line:
-                    seen["server"] = line
-
-    watcher = threading.Thread(target=watch)
-    watcher.start()
-    write(uploads(stack) / "late.png", "after the snapshot")
-    stack.store.read_only_requests.clear()
-    try:
-        with replaced_text(stack.recovery_file, stack.recovery_file.read_text().replace(KEY_ID, READ_ONLY_KEY_ID)):
-            report = drill(stack, "-o", str(tmp_path / "page.html"))
-    finally:
-        over.set()
-        watcher.join()
-
-    assert {method for method, _ in stack.store.read_only_requests} <= {"GET", "HEAD"}
-    assert any("haop-files/data/" in url for _, url in stack.store.read_only_requests)
-    assert seen["container"]["HostConfig"]["NetworkMode"] == "none"
-    assert [
-        each["Type"] for each in seen["container"]["Mounts"] if each.get("Source", "").startswith(str(stack.folder))
-    ] == []
-    assert KEY not in json.dumps(seen["container"])
-    assert seen["server"].split()[1] == "19"
-    assert "max_worker_processes=0 -c max_logical_replication_workers=0" in seen["server"]
-    assert (report["verdict"], report["problems"], report["tables"]) == ("passed", [], 2)
-    assert 0 < report["commit_delay_seconds"] < 120
-    assert report["sampled_files"] >= 6
-    lacks = "\n".join(report["lacks"])
-    assert all(each in lacks for each in ("uploads/late.png", "excluded: ./logs", "public.sessions in shop")), lacks
-    assert "Measured loss" in (tmp_path / "page.html").read_text()
-    assert sandboxes(stack) == []
-
-
-def test_verification_leaves_the_store_as_it_was_and_finds_removed_objects(stack):
+@pytest.mark.usefixtures("first_report")
+def test_verification_leaves_the_store_as_it_was_and_finds_removed_and_cut_objects(stack):
     store = stack.store
     with without_guard(stack):
         stack.docker("stop", f"{stack.project.name}-offsite-1")
         try:
+            archive = support.largest(store, "shop/", but="haop-files")
+            beginning = store.bucket.Object(archive).get()["Body"].read()[: support.TWO_BLOCKS]
+            with support.without(store, [archive, support.largest(store, "shop/haop-files/data/")]):
+                store.bucket.put_object(Key=archive, Body=beginning)
+                printed = " ".join(stack.haop("backup", "verify", "--offsite", code=3).split())
+            assert "differs from its checksum" in printed
+            assert "the files cannot be restored" in printed
+            assert {"offsite-drill-failed", "file-backup-damaged"} <= {*stack.problems(3)}
+
             before = store.contents(f"{BUCKET}/shop")
             assert "no damage found" in stack.haop("backup", "verify", "--offsite")
             assert store.contents(f"{BUCKET}/shop") == before
-
-            with support.without(store, [support.largest(store, "shop/haop-files/data/")]):
-                assert "the files cannot be restored" in stack.haop("backup", "verify", "--offsite", code=3)
-            assert {"offsite-drill-failed", "file-backup-damaged"} <= {*stack.problems(3)}
-            stack.haop("backup", "verify", "--offsite")
             assert "offsite-drill-failed" not in stack.problems(3)
         finally:
             upload(stack)
@@ -139,8 +105,33 @@ def test_outdated_recovery_file_fails_and_the_status_says_so(stack):
     assert "offsite-drill-failed" in stack.problems(3)
 
 
-def test_deployment_that_the_snapshot_lacks_and_an_emptied_mount_are_named(stack):
-    compose = stack.folder / "compose.yaml"
+@contextmanager
+def watched_server(stack):
+    """Yield a dictionary that gets the container and the command line of the drill's server."""
+    seen, over = {}, threading.Event()
+    server = f"{stack.project.name}-offsite-drill-server"
+
+    def watch():
+        while not over.wait(0.1):
+            if text := stack.docker("inspect", server, code=None).strip("[]\n"):
+                seen["container"] = json.loads(text)
+            for line in stack.docker("top", server, "-eo", "pid,ni,args", code=None).splitlines():
+                if " -D " in line and "restore_command" in line:
+                    seen["server"] = line
+
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    try:
+        yield seen
+    finally:
+        over.set()
+        watcher.join()
+
+
+@pytest.fixture(scope="module")
+def after_deployment(stack, first_report, tmp_path_factory):
+    """A drill with a read-only key, after a deployment and an upload that the snapshot lacks."""
+    compose, page = stack.folder / "compose.yaml", tmp_path_factory.mktemp("drill") / "page.html"
     write(stack.folder / "state/key", "a key")
     stack.haop("backup")
     with without_guard(stack):
@@ -151,9 +142,40 @@ def test_deployment_that_the_snapshot_lacks_and_an_emptied_mount_are_named(stack
         compose.write_text(json.dumps(document))
         stack.up()
         stack.docker("compose", "exec", "app", "sh", "-c", "echo a >/avatars/a; echo c >/cache/c; rm /state/key")
+        write(uploads(stack) / "late.png", "after the snapshot")
 
-        problems = "\n".join(drill(stack, code=3)["problems"])
+        read_only = stack.recovery_file.read_text().replace(KEY_ID, READ_ONLY_KEY_ID)
+        with replaced_text(stack.recovery_file, read_only), watched_server(stack) as seen:
+            report = drill(stack, "-o", str(page), code=3)
+    return SimpleNamespace(report=report, seen=seen, page=page.read_text(), left=sandboxes(stack))
 
+
+def test_drill_restores_with_a_read_only_key_and_its_server_is_isolated(stack, after_deployment):
+    report, seen = after_deployment.report, after_deployment.seen
+    assert {method for method, _ in stack.store.read_only_requests} <= {"GET", "HEAD"}
+    assert any("haop-files/data/" in url for _, url in stack.store.read_only_requests)
+    assert seen["container"]["HostConfig"]["NetworkMode"] == "none"
+    assert [
+        each["Type"] for each in seen["container"]["Mounts"] if each.get("Source", "").startswith(str(stack.folder))
+    ] == []
+    assert KEY not in json.dumps(seen["container"])
+    assert seen["server"].split()[1] == "19"
+    assert "max_worker_processes=0 -c max_logical_replication_workers=0" in seen["server"]
+    assert (report["method"], report["tables"], report["sampled_files"] >= 6) == ("restore", 2, True), report
+    assert [each for each in report["problems"] if "restored" in each] == []
+    assert 0 < report["commit_delay_seconds"] < 120
+    assert "Measured loss" in after_deployment.page
+    assert after_deployment.left == []
+
+
+def test_later_upload_and_excluded_data_are_named_and_are_no_problem(after_deployment):
+    lacks, problems = ("\n".join(after_deployment.report[each]) for each in ("lacks", "problems"))
+    assert all(each in lacks for each in ("uploads/late.png", "excluded: ./logs", "public.sessions in shop")), lacks
+    assert not any(each in problems for each in ("late.png", "logs", "sessions")), problems
+
+
+def test_deployment_that_the_snapshot_lacks_and_an_emptied_mount_are_named(after_deployment):
+    problems = "\n".join(after_deployment.report["problems"])
     for expected in (
         "the snapshot lacks avatars, which app mounts",
         "the snapshot lacks /cache of app",

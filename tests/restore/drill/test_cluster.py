@@ -1,4 +1,4 @@
-"""A new cluster with a store, on each runtime: the database's part of the drill."""
+"""A new cluster with a store, on processes and over hosts: the database's part of the drill."""
 
 import time
 from dataclasses import asdict
@@ -39,7 +39,7 @@ def store(runtime):
 def shop(runtime, store, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
-        made = with_store(cluster, store, haop, "include_configuration = true" * (runtime != "hosts"))
+        made = with_store(cluster, store, haop, "include_configuration = true")
         try:
             yield made
         finally:
@@ -71,8 +71,8 @@ def codes(cluster):
     return {each.code for each in status.observe(cluster).findings}
 
 
-@pytest.mark.runtimes("local", "compose")
 def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, monkeypatch):
+    """On Compose, `test_adopted.py` has both verdicts, and `test_application.py` the archive that was cut."""
     assert "offsite-drill-unscheduled" in codes(shop)
     sync_offsite(shop)
     assert "no backup" in drill(shop).problems[0]
@@ -108,7 +108,7 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
     with support.without(store, [archive]):
         assert "no backup can be restored" in " ".join(run.drill(*arguments).problems)
         assert haop("-C", str(shop.project.root), "backup", "verify", "--offsite").code == 3
-    store.bucket.put_object(Key=archive, Body=before[archive][: 32 + 2 * (65536 + 16)])  # at a block of the cipher
+    store.bucket.put_object(Key=archive, Body=before[archive][: support.TWO_BLOCKS])
     cut = haop("-C", str(shop.project.root), "backup", "verify", "--offsite")
     assert (cut.code, "differs from its checksum" in cut.out) == (3, True), cut
     assert "is damaged" in " ".join(run.drill(*arguments).problems)
