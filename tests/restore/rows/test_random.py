@@ -3,6 +3,8 @@
 import random
 from collections import Counter, defaultdict
 
+import pytest
+
 from haop.backup.changes import listing
 from haop.backup.changes.model import Kind
 from haop.backup.commit import CommitRange
@@ -12,6 +14,7 @@ from tests.restore.rows import model
 from tests.restore.rows.model import Reference, Rules
 from tests.restore.rows.support import SKIP
 from tests.support import Quiet
+from tests.tiers.versions import OLDEST
 
 HISTORIES = 24  # each in a schema of its own, so that two recoveries serve them all
 TABLES = """
@@ -185,7 +188,9 @@ def with_every_kind_of_write(database, commits):
     return tables[Kind.DELETED] & tables[Kind.INSERTED] & tables[Kind.UPDATED]
 
 
+@pytest.mark.parametrize("shared", [OLDEST], ids="pg{}".format, indirect=True, scope="module")
 def test_undo_equals_the_model(shop):
+    """Only pg_waldump's format and a session's settings differ between versions. `test_undo.py` has the newest."""
     writers = {f"h{number}": Writer(f"{SEED} {number}") for number in range(HISTORIES)}
     truncating, migrating = [*writers][::4], [*writers][::3]
 

@@ -10,7 +10,7 @@ import pytest
 from haop.clients.postgres.connection import connected
 from haop.system.waiting import wait_until
 from tests.restore.rows.support import SKIP, Database
-from tests.tiers.versions import NEWEST
+from tests.tiers.versions import NEWEST, OLDEST
 
 on_newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
 
@@ -347,12 +347,14 @@ def test_no_row_returns_to_a_parent_that_was_emptied_after_the_file_or_created_a
 
 
 @pytest.mark.parametrize(
-    ("before", "mistake"),
+    ("shared", "before", "mistake"),
     [
-        ("SELECT", "DELETE FROM orders WHERE id = 19"),
-        ("ALTER SEQUENCE users_id_seq RESTART 21", "UPDATE users SET name = 'guest' WHERE id = 19"),
+        (NEWEST, "SELECT", "DELETE FROM orders WHERE id = 19"),
+        (OLDEST, "ALTER SEQUENCE users_id_seq RESTART 21", "UPDATE users SET name = 'guest' WHERE id = 19"),
     ],
-    ids=["parent", "own-table-after-an-import"],
+    ids=[f"pg{NEWEST}-parent", f"pg{OLDEST}-own-table-after-an-import"],
+    indirect=["shared"],
+    scope="module",
 )
 def test_file_refuses_after_a_sequence_was_set_back(shop, before, mistake):
     shop.write(f"{USERS}; {before}")
