@@ -5,7 +5,7 @@ import os
 import shutil
 import struct
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -16,7 +16,7 @@ from tests.conftest import REQUIRED
 
 SIZE = 2**20
 HEADER = struct.pack("=H30xI", 0xD116, SIZE)  # of a segment's first page
-FIRST, SECOND = "20260101T000000Z", "20260102T000000Z"
+FIRST, SECOND, THIRD = "20260101T000000Z", "20260102T000000Z", "20260103T000000Z"
 STEPS = """
 mkdir "$state"; connect; said= failing=0
 while read -r step <&3; do
@@ -49,7 +49,8 @@ class Machine:
             "HAOP_KEEP": "1",
             **variables,
         }
-        for name, text in (("key_id", KEY_ID), ("key", KEY), ("password", "secret")):
+        # For an empty password rclone encrypts with a fixed key. Deriving a key would take half the time of each call.
+        for name, text in (("key_id", KEY_ID), ("key", KEY), ("password", "\n")):
             self.put(f"../secrets/{name}", text)
         script = rendering.offsite_script(in_container=False)
         self.put("../offsite.sh", script)
@@ -70,12 +71,28 @@ class Machine:
         self.put(f"backups/{name}/checksums", sums)
         self.put(f"backups/{name}.info", f"{name} {parent} 1 0/{number}00028 0/{number}00060 1 1767225600.5\n")
 
-    def start(self, steps="copy_changes && copy_backups"):
+    def _open_shell(self):
         shutil.rmtree(self.folder / "state", ignore_errors=True)
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
         shell = subprocess.Popen(("sh", "steps.sh"), cwd=self.folder, env=self.environment, **pipes)
         self._shell = self._stack.enter_context(shell)
+
+    def start(self, steps="copy_changes && copy_backups"):
+        self._open_shell()
         self.run(f"choose_line && {steps}")
+        return self
+
+    def save(self, place):
+        """Copy the machine's files and its service's variables, whose names are in lower case."""
+        self.run("set | awk '/^[A-Za-z_0-9]+=/ { is_own = /^[a-z]/ } is_own' >variables")
+        shutil.copytree(self.folder, place)
+
+    def resume(self, place):
+        """Go on where a machine with the same folder was saved, without a restart. Its files get the present time."""
+        self._open_shell()
+        self.run("true")  # the shell has made its folder
+        shutil.copytree(place, self.folder, copy_function=shutil.copy, dirs_exist_ok=True)
+        self.run(". ./variables")
         return self
 
     def run(self, step):
@@ -106,11 +123,17 @@ class Machine:
         assert [name for name in fetched | local if fetched.get(name) != local.get(name)] == []
 
 
-@pytest.fixture
-def store():
+@contextmanager
+def running_store():
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
     with Store("127.0.0.1").running() as made:
+        yield made
+
+
+@pytest.fixture
+def store():
+    with running_store() as made:
         yield made
 
 

@@ -3,25 +3,56 @@
 import shutil
 import subprocess
 from collections import Counter
+from contextlib import ExitStack
 
 import pytest
 
 from haop.backup.repository import parse_health
-from tests.backup.offsite_shell import FIRST, SECOND, machine, methods, segment, store, wal  # noqa: F401
+from tests.backup.offsite_shell import FIRST, SECOND, THIRD, Machine, methods, running_store, segment, wal
 from tests.backup.store import BUCKET
 from tests.checkout import ROOT
 
-# ruff: noqa: F811 - fixtures
-
-THIRD = "20260103T000000Z"
 MINUTE = "copy_backups && copy_changes && copy_configuration && copy_backups"
 SIX_HOURS = 'touch -d @1000 "$state"/listed.* "$state/sound" "$state/announced"'
 
 
+@pytest.fixture(scope="module")
+def store():
+    with running_store() as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def prepared(tmp_path_factory, store):
+    """The folder in which the machine of `first` is saved, and the objects of its store."""
+    folder = tmp_path_factory.mktemp("prepared")
+    with ExitStack() as stack:
+        fill_store(made := Machine(folder / "first", store, stack))
+        made.save(folder / "saved")
+    answers = {each.key: each.get() for each in store.bucket.objects.filter(Prefix="shop/")}
+    return folder, {key: {"Body": each["Body"].read(), "Metadata": each["Metadata"]} for key, each in answers.items()}
+
+
 @pytest.fixture
-def first(machine):
+def first(prepared, store):
     """A machine whose store has a full backup, two segments, a partial one in three pieces, and the configuration."""
-    made, content = machine(), wal(3000)
+    (folder, objects), bucket = prepared, store.bucket
+    bucket.object_versions.delete()
+    for key, content in objects.items():
+        bucket.put_object(Key=key, **content)
+    shutil.rmtree(folder / "first")
+    with ExitStack() as stack:
+        yield Machine(folder / "first", store, stack).resume(folder / "saved")
+
+
+@pytest.fixture
+def unstarted(tmp_path, store):
+    with ExitStack() as stack:
+        yield Machine(tmp_path, store, stack, HAOP_STORE=f"{BUCKET}/empty")
+
+
+def fill_store(made):
+    content = wal(3000)
     made.put("README.txt", "how to restore\n")
     made.put("../secrets/configuration.json", '{"haop.toml": ""}')
     made.put(f"wal/{segment(2)}", wal(10))
@@ -31,7 +62,6 @@ def first(machine):
         made.put(f"wal/{segment(3)}.partial", content[:length])
         made.run("copy_changes")
     assert (health(made).offsite_lacks, health(made).offsite_deleted) == ("", None)
-    return made
 
 
 def health(machine):
@@ -149,8 +179,8 @@ def test_uploads_to_the_former_store_do_not_count(first, store):
     assert [name for name in ("copied", "backups", "deleted") if (first.home / f"offsite.{name}").exists()] == []
 
 
-def test_first_upload_has_its_newest_backup_before_the_older_ones_and_a_position_after_all_wal(machine):
-    made, needs = machine(), f"repository={{}}; . {ROOT}/templates/backup/store_needs.sh; print_stored_backup"
+def test_first_upload_has_its_newest_backup_before_the_older_ones_and_a_position_after_all_wal(unstarted):
+    made, needs = unstarted, f"repository={{}}; . {ROOT}/templates/backup/store_needs.sh; print_stored_backup"
 
     def stored_backup():
         return subprocess.check_output(("sh", "-ec", needs.format(made.home)), text=True).split()[1:]

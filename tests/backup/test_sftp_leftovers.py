@@ -10,14 +10,14 @@ import psutil
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.backup.offsite_shell import FIRST, SECOND, SIZE, Machine, segment, wal
+from tests.backup.offsite_shell import FIRST, SECOND, SIZE, THIRD, Machine, segment, wal
 from tests.backup.sftp import server  # noqa: F401 - a fixture
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
 from tests.releases.versions import CHECKOUT
 
 
-@pytest.fixture(params=["installed", "image"])
+@pytest.fixture
 def machine(request, server, folder, monkeypatch):  # noqa: F811
     if request.param == "image":
         require_compose()
@@ -87,43 +87,41 @@ def kill_upload(machine, folder, step):
     )
     for process in psutil.Process(int((machine.folder / "uploader").read_text())).children(recursive=True):
         process.kill()
+    machine.run("wait")
 
 
 @pytest.mark.parametrize(
-    ("machine", "name"),
-    [
-        ("installed", f"abandoned/{SECOND}/{segment(9)}.zst"),  # this and the next go through `upload_each`
-        ("image", f"backups/{SECOND}/base.tar.gz"),
-        ("installed", f"backups/{SECOND}/PG_VERSION"),  # a plain backup is uploaded from a pipe
-        ("image", f"backups/{SECOND}/PG_VERSION"),
-    ],
+    ("machine", "copied"),  # these two files go through `upload_each`
+    [("installed", f"abandoned/{SECOND}/{segment(9)}.zst"), ("image", f"backups/{SECOND}/base.tar.gz")],
     indirect=["machine"],
+    ids=["installed", "image"],
 )
-def test_restore_right_after_a_killed_upload_gets_no_part_of_a_file(machine, folder, name):
-    content = os.urandom(SIZE)
-    machine.back_up(SECOND, 1, data=content if name.endswith("base.tar.gz") else "data")  # with its checksum
-    (info := machine.home / f"backups/{SECOND}.info").rename(later := machine.folder / "info")
+def test_killed_uploads_give_a_restore_no_part_of_a_file_and_are_completed(machine, folder, copied):
+    content, piped = os.urandom(SIZE), f"backups/{THIRD}/PG_VERSION"  # a plain backup is uploaded from a pipe
+    fetched = machine.folder / "fetched"
+    backups = [SECOND, THIRD] if copied.startswith("backups") else [THIRD]
+    for name in backups:
+        machine.back_up(name, 1, data=content if name == SECOND else "data")  # with its checksum
+        (machine.home / f"backups/{name}.info").rename(machine.folder / name)
     machine.start()
-    machine.put(name, content)
-    if name.startswith("backups"):
-        later.rename(info)
-    kill_upload(machine, folder, "copy_backups")
-
-    machine.read("fetch", "original", segment(0), FIRST)
-    machine.read("fetch_rest", "original", segment(0))
-    assert not (machine.folder / "fetched" / name).exists()
-
-    machine.start().read("fetch", "original", segment(0), SECOND)
-    assert (machine.folder / "fetched" / name).read_bytes() == content
-    machine.run("rclone lsf -R closed: >stored")
-    assert ".part" not in (machine.folder / "stored").read_text()
-
-
-def test_killed_upload_is_completed_and_leaves_nothing(machine, folder):
-    machine.start()
+    for name in backups:
+        (machine.folder / name).rename(machine.home / f"backups/{name}.info")
+    for name in (copied, piped):
+        machine.put(name, content)
     machine.put(f"wal/{segment(2)}", wal(SIZE - 100))
+
+    kill_upload(machine, folder, f"id={SECOND} && copy_backup" if SECOND in backups else "copy_abandoned_wal")
+    kill_upload(machine, folder, f"id={THIRD} && copy_backup")
     kill_upload(machine, folder, "copy_wal")
 
-    machine.start().run("rclone lsf closed:wal >stored")
-    assert (machine.folder / "stored").read_text().split() == [f"{segment(number)}.gz" for number in (1, 2)]
+    for command in (("fetch", "original", segment(0), FIRST), ("fetch_rest", "original", segment(0))):
+        machine.read(*command)
+        assert [name for name in (copied, piped, f"wal/{segment(2)}.gz") if (fetched / name).exists()] == []
+
+    machine.start().read("fetch", "original", segment(0), *backups)
+    assert [name for name in (copied, piped) if (fetched / name).read_bytes() != content] == []
+    machine.run("rclone lsf -R --files-only closed: >stored")
+    stored = (machine.folder / "stored").read_text().split()
+    assert [name for name in stored if ".part" in name] == []
+    assert sorted(name for name in stored if name.startswith("wal/")) == [f"wal/{segment(n)}.gz" for n in (1, 2)]
     machine.assert_wal_is_stored()
