@@ -140,19 +140,19 @@ def test_last_full_snapshot_of_a_renamed_volume_stays_until_the_loss_is_acknowle
     (uploads(stack) / "only.png").unlink()
     upload(stack, "/uploads/new.png", "new")
 
-    def expire():
-        for _ in range(3):
+    def expire(backups):
+        for _ in range(backups):
             stack.haop("backup", "--full")
         stack.haop("backup", "prune", "--yes")
         return "only.png" in restic(stack, "find", "only.png")
 
     configure(stack, code=3, keep="1s", minimum=1, keep_weekly=0, keep_monthly=0)
-    assert expire()
+    assert expire(backups=3)
     (finding,) = (each for each in stack.haop("status", "--json", code=3)["findings"] if each["severity"] != "info")
     _, path, *target = shlex.split(re.search(r"haop restore (.*?);", finding["hint"])[1])
     assert (restored(stack, path, *target) / "only.png").read_text() == "precious"
     stack.haop("acknowledge")
-    assert (stack.problems(0), expire()) == ([], False)
+    assert (stack.problems(0), expire(backups=1)) == ([], False)
 
 
 def test_snapshots_pause_while_the_database_has_other_data(stack):

@@ -341,7 +341,7 @@ def test_snapshots_go_on_after_an_adoption_and_stay_closed_to_the_servers_user(s
     assert (status.st_uid, status.st_mode & 0o077) == (0, 0)
 
 
-def test_snapshots_expire_with_the_backups(stack):
+def test_snapshots_expire_with_the_backups_that_a_command_or_the_service_prunes(stack):
     configure(stack, files_every="1h", keep="1s", minimum=1, keep_weekly=0, keep_monthly=0)
     write(uploads(stack) / "kept", "yes")
     kept = re.search(r"backup (\d\w+):", stack.haop("backup", "--full"))[1]
@@ -357,10 +357,7 @@ def test_snapshots_expire_with_the_backups(stack):
     assert restored(stack, "uploads/kept", "--to-name", kept).read_text() == "yes"
     assert stack.docker("ps", "--all", "--quiet", "--filter", f"name={stack.project.name}-file") == ""
 
-
-def test_the_guard_removes_the_snapshots_of_backups_that_the_service_has_pruned(stack):
-    configure(stack, files_every="1h", keep="1s", minimum=1, keep_weekly=0, keep_monthly=0)
-    for _ in range(5):
+    for _ in range(3):  # with the two before them, one more than the newest and the tested backup can need
         stack.haop("backup", "--full")
     cluster, before = Cluster.of(load(stack.project)), snapshots(stack)
     assert BackupService.of(cluster).run("prune")
