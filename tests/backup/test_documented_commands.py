@@ -125,14 +125,11 @@ def lose_the_cluster(operator):
     operator.follow("restore cluster --latest", answer="y")
     assert orders(operator.cluster) == [1, 2, 3, 4, 5]
     operator.order(6)
-    operator.note_the_time()
-    operator.order(-7)
-    operator.lose_all_nodes()
-    operator.type("up", "--from-backup", "--to-time", operator.values[TIME])
-    assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6]
     operator.order(7)
+    operator.note_the_time()
+    operator.order(-8)
     operator.lose_all_nodes()
-    operator.type("up", "--from-backup", "--line", "original")
+    operator.type("up", "--from-backup", "--line", "original", "--to-time", operator.values[TIME])
     assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6, 7]
 
 

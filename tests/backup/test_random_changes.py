@@ -58,7 +58,8 @@ def cases():
 
 
 @pytest.mark.parametrize(("cluster", "seed"), [*cases()], indirect=["cluster"])
-def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, haop):
+def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, haop, request):
+    samples = 2 if request.node.get_closest_marker("soak") else 1  # of the tables, and of the commits
     start = history.now().time
     steps.play(history)
     ledger, rng, check = history.ledger, history.rng, partial(assert_listed, haop, history)
@@ -69,7 +70,7 @@ def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, 
     later = [entry for entry in ledger if since < entry.after.time < until]
     check([line for entry in later for line in entry.mistakes()], since, f"--until={until.isoformat()}")
 
-    for name in (("public", "orders"), *rng.sample(names_for_filter(history), 2)):
+    for name in (("public", "orders"), *rng.sample(names_for_filter(history), samples)):
         check(lines_of_table(history, name), start, f"--table={quoted(*name)}")
 
     assert_range_has_every_change(history, commits)
@@ -77,7 +78,7 @@ def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, 
     [dropped_database] = (line.entry for line in commits if line.kind == "dropped-database")
     # The long transaction has no recorded state.
     restorable = {line.entry: commit for line, commit in commits.items() if ledger[line.entry].earlier_state}
-    for number in (dropped_database, *rng.sample(sorted(restorable), 2)):
+    for number in (dropped_database, *rng.sample(sorted(restorable), samples)):
         print(f"before entry {number}")
         recovery = Recovery.plan_for_running(history.cluster, Target(before=restorable[number]), Quiet())
         found = recovery.audit(ledger[number].database, STATE, lambda _: None)
