@@ -4,6 +4,7 @@ import re
 import shlex
 import time
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -15,8 +16,10 @@ from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.images import images
+from tests.journeys.offsite_service import LOOK_FOR_WRITERS
 from tests.journeys.site import COMPOSE_FILE, sql
 from tests.monitoring.receiver import Receiver
+from tests.polling import poll
 
 pytestmark = pytest.mark.timeout(2400)
 
@@ -27,18 +30,17 @@ FIRST_PASSWORD, SECOND_PASSWORD, MONITOR_PASSWORD = "of-the-database", "the-seco
 
 
 def test_recovery_file_brings_the_application_back(folder):
-    """The stack is protected, and its store is SFTP. `test_whole_application.py` has an adopted stack, and S3."""
+    """The stack is protected, and its store is SFTP. `test_whole_application.py` also has an adopted stack, and S3."""
     with (
         two_users() as (old, new),
         stores.sftp(folder, old.host.gateway) as store,
         Receiver(old.host.gateway).running() as receiver,
     ):
         kept = install(old)
-        kept[RECOVERY_FILE] = set_up(old, store)
-        last_backup = newest_backup(old)
-        change_passwords_and_settings(old, receiver)
+        kept[RECOVERY_FILE] = set_up(old, store, receiver)
+        change_passwords_and_a_setting(old)
         kept[".env"] = old.file(".env").read_text()
-        ages = write_until_the_power_fails(old, last_backup)
+        ages = write_until_the_power_fails(old)
 
         beats = receiver.beats
         restore = shlex.split(re.search(r"(?m)^# +haop (restore .*)", kept[RECOVERY_FILE])[1])
@@ -58,6 +60,8 @@ def test_recovery_file_brings_the_application_back(folder):
         wait_until(lambda: receiver.beats > beats, deadline=150, pause=1, waiting_for="the new machine's heartbeat")
         wait_until(lambda: rehearsed - store.objects().keys(), deadline=150, pause=2, waiting_for="the store's prune")
         new.await_finding(None)
+
+        return_the_old_machine(old, new)
 
 
 @contextmanager
@@ -91,8 +95,8 @@ def start_application(shell):
     return client
 
 
-def set_up(shell, store):
-    """Turn on the offsite copy, and return the text of the recovery file."""
+def set_up(shell, store, receiver):
+    """Turn on the offsite copy and the heartbeat, and return the text of the recovery file."""
     variables = (f"{name}={value}" for name, value in store.variables.items())
     options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url)
     done = shell.attempt(*variables, shell.python, "-m", "haop", "protect", "db", *options)
@@ -101,19 +105,24 @@ def set_up(shell, store):
     assert RECOVERY_FILE in said
     file = shell.file(f"{CLUSTER}/.haop/{RECOVERY_FILE}")
     assert file.stat().st_mode & 0o777 == 0o600
-    return file.read_text()
+    text = file.read_text()
+    shell.edit(ENV, r"\Z", f"HEARTBEAT_URL={receiver.url.replace('json:', 'http:')}\n")
+    shell.haop("up", "--yes")
+    wait_until(lambda: receiver.beats, deadline=150, pause=1, waiting_for="the first heartbeat")
+    return text
 
 
-def change_passwords_and_settings(shell, receiver):
+def change_passwords_and_a_setting(shell):
     sql(shell, f"ALTER ROLE miniflux PASSWORD '{SECOND_PASSWORD}'")
     shell.edit(".env", FIRST_PASSWORD, SECOND_PASSWORD)
+    first = newest_backup(shell)
     sql(shell, "ALTER SYSTEM SET max_connections = 170")
     start_application(shell)  # the new password recreates the containers
     shell.edit(ENV, r"^MONITOR_PASSWORD=.*", f"MONITOR_PASSWORD={MONITOR_PASSWORD}")
-    shell.edit(ENV, r"\Z", f"HEARTBEAT_URL={receiver.url.replace('json:', 'http:')}\n")
     shell.haop("up", "--yes")
     assert sql(shell, "SHOW max_connections") == "170"
-    wait_until(lambda: receiver.beats, deadline=150, pause=1, waiting_for="the first heartbeat")
+    # The service takes a backup by itself, because no WAL has the setting.
+    wait_until(lambda: copied_backup(shell) > first, deadline=300, pause=1, waiting_for="the setting's backup")
 
 
 def newest_backup(shell):
@@ -125,20 +134,14 @@ def copied_backup(shell):
     return "".join(path.read_text().strip() for path in shell.file(shell.home).glob("*/offsite.backups"))
 
 
-def write_until_the_power_fails(shell, last_backup):
-    """Return the age of each acknowledged write at the power cut, in seconds.
-
-    Meanwhile the service takes a backup by itself, because no WAL has the new setting. The cut waits for its copy.
-    """
+def write_until_the_power_fails(shell):
+    """Return the age of each acknowledged write at the power cut, in seconds."""
     shell.run("docker", "compose", "restart", "app")  # its pool has connections from before the database's restart
     client, times, end = start_application(shell), {}, time.monotonic() + LOSS_SECONDS + 10
-
-    def write():
+    while time.monotonic() < end:
         client.write(text := f"Before the power cut {len(times)}")
         times[text] = time.monotonic()
-        return times[text] > end and copied_backup(shell) > last_backup
-
-    wait_until(write, deadline=300, pause=0.5, waiting_for="the setting's backup")
+        time.sleep(0.5)
     cut = time.monotonic()
     shell.host.power_off()
     return {text: cut - at for text, at in times.items()}
@@ -180,6 +183,18 @@ def expire_backups(shell, store):
     assert "removed" in shell.haop("backup", "prune", "--yes"), shell.haop("backup", "list")
     copy_a_backup(shell)
     return names
+
+
+def return_the_old_machine(old, new):
+    old.host.start()
+    start_application(old).write("A stray write")
+    for shell in (old, new):
+        poll(partial(has_second_writer, shell), deadline=300, waiting_for=f"the finding on {shell.host.name}")
+
+
+def has_second_writer(shell):
+    shell.attempt("docker", "exec", f"{CLUSTER}-offsite-1", "sh", "-c", LOOK_FOR_WRITERS)
+    return "offsite-second-writer" in {each["code"] for each in shell.status().get("findings", ())}
 
 
 def copy_a_backup(shell):

@@ -22,37 +22,45 @@ from tests.journeys.owner import Shell
 pytestmark = pytest.mark.timeout(2400)
 
 RECOVERY_FILE = f"{CLUSTER}-recovery.env"
-PUBLISHED = f"{REGISTRY}/worker:stable"
+PUBLISHED = f"{REGISTRY}/forge:stable"
 DOCKERFILE = "FROM haop-test-gitea\nRUN echo {0} >/version\nENV PGAPPNAME=v{0}\n"
-# It differs from the application's image, which would otherwise have a digest, too.
-WORKER_DOCKERFILE = "FROM haop-test-gitea\nRUN echo worker {0} >/version\n"
-WORKER = {"image": PUBLISHED, "init": True, "command": ["sleep", "infinity"]}
 # After it, each upload of version 1 fails.
 MIGRATION = "ALTER TABLE attachment ADD CHECK (current_setting('application_name') = 'v2') NOT VALID"
 
 
-def test_adopted_stack_returns_with_the_images_of_its_dockerfile_and_its_digest(folder):
-    """Gitea is built, and a worker is pulled. `test_ladder.py` restores a protected stack with its files."""
+def test_protected_stack_returns_with_the_image_of_its_digest(folder):
+    """The tag has moved twice since the target. `test_ladder.py` restores the latest state of a protected stack."""
     require_engine()  # for its registry
-    with gitea_on(3) as (forge, shells), stores.seaweedfs(folder, forge.first.host.gateway) as store:
-        first, _, third = shells
-        for shell in shells:
+    with gitea_on(2) as (forge, (first, second)), stores.seaweedfs(folder, first.host.gateway) as store:
+        for shell in (first, second):
             serve_registry(shell.host, folder)
+        first.edit(COMPOSE_FILE, "haop-test-gitea", PUBLISHED)
+        old_image = publish(first, 1)
+        recovery = set_up(forge, "protect", store)
+        early = upload(forge, "Before the deployment")
+        first.haop("restore-point", "before-deployment")
+        new_image = publish(first, 2)
+        deploy_and_back_up(forge)
+        publish(first, 3)
+        lose_the_first_host(forge)
+
+        assert {old_image, new_image}.isdisjoint(second.run("docker", "images", "-aq", "--no-trunc").split())
+        restore_the_first_version(forge, second, recovery, early, "--to-name", "before-deployment")
+
+
+def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
+    with gitea_on(3) as (forge, (first, _, third)), stores.sftp(folder, first.host.gateway) as store:
         first.edit(COMPOSE_FILE, "image: haop-test-gitea", "build: image")
-        first.edit(COMPOSE_FILE, "^  db:", f"  worker: {json.dumps(WORKER)}\n  db:")
         first.run("mkdir", "image")
         build(first, 1)
-        old_image = publish(first, 1)
-        recovery = set_up(forge, store)
+        recovery = set_up(forge, "adopt", store)
         early = upload(forge, "Before the deployment")  # only the snapshots of version 2 have these files
         target = datetime.now(UTC).isoformat()
         build(first, 2)
-        new_image = publish(first, 2)  # so only its digest leads to the first one
         saved = deploy_and_back_up(forge)
         lose_the_first_host(forge)
 
         restore_the_latest_state(forge, recovery, saved)
-        assert {old_image, new_image}.isdisjoint(third.run("docker", "images", "-aq", "--no-trunc").split())
         restore_the_first_version(forge, third, recovery, early, "--to-time", target)
 
 
@@ -80,8 +88,8 @@ def serve_registry(host, folder):
 
 
 def publish(shell, version):
-    """Move the registry's tag to a new image of the worker, and return the image's ID."""
-    shell.run("sh", "-c", 'printf %s "$1" | docker build --tag "$0" -', PUBLISHED, WORKER_DOCKERFILE.format(version))
+    """Move the registry's tag to a new image, and return the image's ID."""
+    shell.run("sh", "-c", 'printf %s "$1" | docker build --tag "$0" -', PUBLISHED, DOCKERFILE.format(version))
     shell.run("docker", "push", PUBLISHED)
     return shell.run("docker", "inspect", "--format={{.Id}}", PUBLISHED)
 
@@ -99,13 +107,13 @@ def upload(forge, occasion):
     return {*forge.uploads}
 
 
-def set_up(forge, store):
-    """Start version 1, adopt its database, and return the text of the recovery file."""
+def set_up(forge, command, store):
+    """Start version 1, protect or adopt its database, and return the text of the recovery file."""
     shell, variables = forge.first, (f"{name}={value}" for name, value in store.variables.items())
     forge.start_application(shell)
     upload(forge, "Before haop")
     options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url, "--backup-files")
-    print(shell.run(*variables, shell.python, "-m", "haop", "adopt", "db", *options))
+    print(shell.run(*variables, shell.python, "-m", "haop", command, "db", *options))
     return shell.file(f"{CLUSTER}/.haop/{RECOVERY_FILE}").read_text()
 
 
@@ -152,7 +160,6 @@ def restore(shell, recovery, *target):
 def assert_works(forge, shell, *, version, listed, opening):
     client = forge.await_application(shell)
     assert shell.run("docker", "compose", "exec", "-T", "app", "cat", "/version") == str(version)
-    assert shell.run("docker", "compose", "exec", "-T", "worker", "cat", "/version") == f"worker {version}"
     with_password = forge.client(shell)
     with_password.headers = {"Authorization": f"Basic {b64encode(f'owner:{PASSWORD}'.encode()).decode()}"}
     assert with_password.request("GET", "/api/v1/user")["login"] == "owner"

@@ -108,15 +108,16 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
     [
         ("local", SECOND),
         ("local", FOURTH),
+        ("local", FIFTH),
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
+        ("compose", LAST),
         ("hosts", LAST),
     ],
     indirect=["runtime"],
 )
 def test_a_running_cluster_is_operated_and_restored(runtime, commit):
-    """test_in_place.py has the clusters and repositories of the fifth and the last release on Compose."""
     with released(commit) as old, project_of(old, runtime) as project:
         start(old, project)
         write(old, project, 1, 10)
@@ -166,8 +167,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
         CURRENT.run(project, "backup")  # from 17 on a compressed backup whose parent is not
-        if runtime != "compose":  # there the version is 15, so the new backup needs nothing of the release
-            assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
+        assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
         CURRENT.run(project, "restore", "--to-name", "twenty", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 21)]
 

@@ -56,8 +56,8 @@ def test_cluster_fails_over_alerts_and_archives_before_and_after_up(runtime, com
         assert_written_and_archived(project, 21, 30)
 
 
-@pytest.mark.parametrize("commit", [FIFTH])  # test_follower.py has pairs of the fourth and the last
-def test_pair_fails_over_and_hands_over_before_up_and_streams_after_it(commit, folder):
+@pytest.mark.parametrize("commit", [FIFTH, LAST])
+def test_pair_fails_over_and_hands_over_before_and_after_up(commit, folder):
     with ssh_to_here(folder) as gateway, released(commit) as old, project_of(old, "compose") as project:
         first, second = Machine(project), Machine(project.with_name(f"{project.name}-2"))
         first.python = second.python = old.python
@@ -75,8 +75,7 @@ def test_pair_fails_over_and_hands_over_before_up_and_streams_after_it(commit, f
 
             for machine in (first, second):
                 CURRENT.run(machine.folder, "up", "--yes", code=baseline_exit_code(machine.folder))
-            second.write("after up")
-            first.await_notes(second.notes())
+            assert_follows_a_failover(second, first)
 
 
 @pytest.mark.quick
