@@ -21,10 +21,10 @@ from haop.system.tolerance import tolerated
 def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool = False) -> str | None:
     """Take the snapshot for the backup or restore point of this name. Return a summary; None if there is none to take.
 
-    With `full` it reads every file again, and repairs known damage.
+    With `full` it reads every file again, and repairs damage.
 
     Raises:
-        Degraded: the snapshot has failed or is not complete, or the repository is damaged.
+        Degraded: the snapshot has failed or is not complete, or the repository is damaged or was not checked.
     """
     try:
         if not (task := _task(cluster, operator)):
@@ -46,6 +46,8 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
         operator.warn(findings.loss(after), "haop explain file-backup-anew")
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
+    if full and after.damage and not (before.damage or taken.refuses_deletion):
+        return take_snapshot(cluster, name, operator, full=True)  # it repairs the damage that this check has found
     if after.damage:  # also that of an earlier test: snapshots share their data
         raise Degraded(findings.damage(after), hint=findings.damage_hint(after))
     if new := task.new_mounts(after, task.containers()):
@@ -55,6 +57,9 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
         message = f"the snapshot of the application's files is not complete: {'; '.join(problems)}"
         hint = findings.emptied_hint(taken.lacking[-1]) if taken.lacking else "haop explain file-backup-failed"
         raise Degraded(message, hint=hint)
+    if taken.check.failure:
+        message = f"the application's files were saved, but their snapshots were not checked: {taken.check.failure}"
+        raise Degraded(message, hint="once that reason is gone: haop backup verify")
     return f"files: {taken.files} ({size(taken.bytes)}), in {task.repository.description}"
 
 

@@ -85,6 +85,14 @@ class Take:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StructureCheck:
+    """The result of the check that `Take.checks` asks for."""
+
+    damage: str = ""
+    failure: str = ""  # why the check has no result
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Taken:
     snapshot: str  # its ID
     files: int
@@ -96,7 +104,7 @@ class Taken:
     problems: tuple[str, ...]  # with single files
     refuses_deletion: bool
     began: float = 0  # as in `Snapshot`; 0 if restic does not say
-    damage: str = ""  # that `Take.checks` has found
+    check: StructureCheck = StructureCheck()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -177,7 +177,7 @@ class Task:
                 names_loss=bool(taken.lacking),
                 sqlite_files=taken.sqlite_files,
                 refuses_deletion=taken.refuses_deletion,
-                damage=taken.damage or status.damage,
+                damage=taken.check.damage or status.damage,
             )
         )
         return taken

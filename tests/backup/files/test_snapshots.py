@@ -256,6 +256,10 @@ def test_backup_finds_a_truncated_pack_and_index_and_its_hint_repairs_them(stack
     assert stack.problems(3) == ["file-backup-damaged"]
     stack.haop("backup", "--full")
     assert stack.problems(0) == []
+
+    os.truncate(max(stack.repository.glob("haop-files/data/*/*"), key=os.path.getsize), 100)
+    assert "drop the damaged parts" in stack.haop("backup", "--full")  # which is the first to see this damage
+    assert stack.problems(0) == []
     assert restored(stack, "uploads/video").read_bytes() == content
 
 

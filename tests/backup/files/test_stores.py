@@ -1,6 +1,7 @@
 """restic's container with each kind of offsite store."""
 
 import os
+import re
 import time
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -11,7 +12,7 @@ from haop.backup.config import Archive
 from haop.backup.files import jobs, restore, timer
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost
+from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost, StructureCheck
 from haop.backup.files.records import Selection
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
@@ -44,7 +45,7 @@ def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
 
     taken = files.take(checks=True)
 
-    assert (taken.refuses_deletion, taken.damage) == (True, "")
+    assert (taken.refuses_deletion, taken.check) == (True, StructureCheck())
     assert files.repository.run(Prune(keep_seconds=0), int, print) == 0
     assert files.repository.run(Check(reads_all=False), str, print) == ""
     assert store.overwrites == []
@@ -56,7 +57,7 @@ def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
     store.locked = False
     truncate(store, "/data/")
     store.locked = True
-    assert "unexpected file size" in files.take(checks=True).damage
+    assert "unexpected file size" in files.take(checks=True).check.damage
 
 
 def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
@@ -66,13 +67,17 @@ def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
     assert {method for method, url, _ in store.requests if "/locks/" in url} >= {"PUT", "DELETE"}
 
 
+def revive_locks(store):
+    for version in store.bucket.object_versions.all():
+        if "/locks/" in version.key and version.size is None:  # without its delete marker, the lock is back
+            version.delete()
+
+
 def test_lock_of_another_machine_stays_and_its_own_machine_removes_it(files, store):
     files.take()
     own = files.repository
     own.run(Prune(keep_seconds=3600), int, print)
-    for version in store.bucket.object_versions.all():
-        if "/locks/" in version.key and version.size is None:  # without its delete marker, the lock is back
-            version.delete()
+    revive_locks(store)
 
     files.repository = replace(own, cluster_id="4567")
     with pytest.raises(HaopError, match="another machine has locked the snapshots"):
@@ -144,7 +149,7 @@ def test_sftp_store_is_listed_and_needs_the_pinned_host_key(files, folder, serve
         files.take(Inspect(is_loss_reported=True))
         assert files.restored() == described(files.folder)
         os.truncate(max(folder.rglob("repository-2/data/*/*"), key=os.path.getsize), 100)
-        assert "unexpected file size" in files.take(checks=True).damage
+        assert "unexpected file size" in files.take(checks=True).check.damage
 
         other = replace(files.repository.store, host_keys=(new_key(folder / "other"),))
         files.repository = replace(files.repository, store=other)
@@ -168,10 +173,23 @@ def test_check_after_a_snapshot_locks_only_to_confirm_damage_that_the_cache_hide
     def locks():
         return sum(method == "PUT" and "/locks/" in url for method, url, _ in store.requests)
 
-    assert (files.take(checks=True).damage, locks()) == ("", 1)  # that of the snapshot
+    assert (files.take(checks=True).check, locks()) == (StructureCheck(), 1)  # that of the snapshot
     truncate(store, "/index/")
-    assert "error loading index" in files.take(checks=True).damage
+    assert "error loading index" in files.take(checks=True).check.damage
     assert locks() == 3
+
+
+def test_snapshot_is_kept_if_a_lost_machines_lock_keeps_its_check_from_confirming_damage(files, store):
+    files.take()
+    revive_locks(store)
+    truncate(store, "/data/")
+    files.repository = replace(files.repository, cluster_id="4567")
+
+    taken = files.take(checks=True)
+
+    assert taken.snapshot
+    assert not taken.check.damage
+    assert re.search("unexpected file size.*; another machine has locked the snapshots", taken.check.failure)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import time
 from bisect import bisect
 from collections.abc import Sequence
 
-from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot
+from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot, StructureCheck
 from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
 from haop.backup.files.worker.restic import FAILED, Restic
 from haop.errors import HaopError
@@ -61,13 +61,18 @@ def find_damage(restic: Restic, job: Check) -> str:
     return _check(restic, "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}")
 
 
-def find_structural_damage(restic: Restic) -> str:
+def check_structure(restic: Restic) -> StructureCheck:
     """Verify the indexes, the trees and the size of each pack, without the cache, which a restore lacks.
 
     The lock of a check is exclusive, and would collide with another machine's snapshot. So it is taken only to confirm
     damage, which may be that machine's prune.
     """
-    return _check(restic, "--no-lock") and _check(restic)
+    suspected = ""
+    try:
+        suspected = _check(restic, "--no-lock")
+        return StructureCheck(damage=suspected and _check(restic))
+    except HaopError as error:  # the snapshot before this check exists, and must be recorded
+        return StructureCheck(failure="; ".join(filter(None, (suspected, error.message))))
 
 
 def _check(restic: Restic, *options: str) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 from haop.backup.files import emptied
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
-from haop.backup.files.protocol import REPLACES, STAGING, Take, Taken
+from haop.backup.files.protocol import REPLACES, STAGING, StructureCheck, Take, Taken
 from haop.backup.files.worker import inventory, maintenance, sqlite_copy
 from haop.backup.files.worker.repositories import Repositories, remember_objects
 from haop.backup.files.worker.restic import NO_REPOSITORY, UNREAD_FILES, Restic, literal
@@ -68,7 +68,7 @@ def take(repositories: Repositories, job: Take) -> Taken:
         lacking=tuple(lacking),
         refuses_deletion=restic.backend.refuses_deletion,
         began=datetime.fromisoformat(summary["backup_start"]).timestamp() if "backup_start" in summary else 0,
-        damage=maintenance.find_structural_damage(restic) if job.checks else "",
+        check=maintenance.check_structure(restic) if job.checks else StructureCheck(),
     )
 
 
