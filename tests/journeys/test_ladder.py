@@ -102,6 +102,7 @@ def lose_the_volume(journey):
     refused = machine.attempt("haop adopt db --yes")
     assert refused.returncode == 2
     assert len(messages) == 1, messages
+    assert "Writes: go to the other data" in str(messages[0])
     for text in (str(messages[0]), refused.stderr):
         assert "has other data than its backups" in text
         assert "restore cluster --latest" in text
