@@ -224,7 +224,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.parametrize("commit", [THIRD])  # the next tests have stores of the last and of the second
+@pytest.mark.parametrize("commit", [THIRD])  # the next tests have the stores of the other releases
 def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
@@ -251,7 +251,7 @@ def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
         assert rows(project) == [*range(1, 11)]
 
 
-@pytest.mark.parametrize("commit", [FIFTH, LAST])  # without and with a journal
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, LAST])  # only the last has a journal
 def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
