@@ -12,7 +12,7 @@ from haop.backup.config import Archive
 from haop.backup.files import jobs, restore, timer
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost, StructureCheck
+from haop.backup.files.protocol import Check, Inspect, Prune, Repair, SnapshotsLost, StructureCheck
 from haop.backup.files.records import Selection
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
@@ -177,6 +177,19 @@ def test_check_after_a_snapshot_locks_only_to_confirm_damage_that_the_cache_hide
     truncate(store, "/index/")
     assert "error loading index" in files.take(checks=True).check.damage
     assert locks() == 3
+
+
+def test_repair_of_a_truncated_snapshot_begins_a_new_repository(files, store):
+    files.take()
+    truncate(store, "/snapshots/")
+    whole = files.take().snapshot
+
+    assert not files.repository.run(Repair(of_snapshots=False), bool, print)
+
+    with pytest.raises(SnapshotsLost, match="a snapshot in restic's repository was unreadable"):
+        files.take(Inspect(whole))
+    assert files.take(Inspect(is_loss_reported=True), checks=True).check == StructureCheck()
+    assert files.restored() == described(files.folder)
 
 
 def test_snapshot_is_kept_if_a_lost_machines_lock_keeps_its_check_from_confirming_damage(files, store):

@@ -6,7 +6,7 @@ from bisect import bisect
 from collections.abc import Sequence
 
 from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot, StructureCheck
-from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
+from haop.backup.files.worker.repositories import Repositories, forget_objects, has_unreadable_snapshot, opens
 from haop.backup.files.worker.restic import FAILED, Restic
 from haop.errors import HaopError
 
@@ -94,7 +94,10 @@ def repair(repositories: Repositories, job: Repair) -> bool:
         restic.run("repair", "snapshots", "--forget")
         return True
     restic.run("repair", "index")
-    summaries = restic.run("check", "--read-data", accepted=[FAILED]).of_type("summary")
-    if packs := [pack for each in summaries for pack in each.get("broken_packs") or ()]:
+    output = restic.run("check", "--read-data", accepted=[FAILED])
+    if has_unreadable_snapshot(output):
+        forget_objects()
+        return False
+    if packs := [pack for each in output.of_type("summary") for pack in each.get("broken_packs") or ()]:
         restic.run("repair", "packs", *packs)
     return True

@@ -10,13 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.backup.files.protocol import CACHE, Inspect, Snapshot, SnapshotsLost
-from haop.backup.files.worker.restic import FAILED, NO_KEY, NO_REPOSITORY, Restic
+from haop.backup.files.worker.restic import FAILED, NO_KEY, NO_REPOSITORY, Output, Restic
 from haop.errors import HaopError
 from haop.system import state_file
 
 _LATER = re.compile(r"repository-([1-9]\d*)")
 _OBJECT = re.compile(r"config|(keys|index|snapshots|data/[0-9a-f]{2})/[0-9a-f]{64}")
 _MISSING = re.compile(r"does not exist|not found in (the )?(index|repository)")  # `restic check` has no code for it
+_UNREADABLE_SNAPSHOT = re.compile(r"failed to load snapshot .*: invalid data returned")
 _KNOWN_OBJECTS = Path(CACHE, "objects")  # of the newest repository, after its last snapshot
 
 
@@ -96,6 +97,11 @@ def opens(restic: Restic) -> bool:
     return not restic.run("cat", "config", "--no-lock", accepted=[NO_REPOSITORY, NO_KEY]).code
 
 
+def has_unreadable_snapshot(check: Output) -> bool:
+    """Return whether `restic check` has found a damaged file in `snapshots/`, which restic 0.18 cannot remove."""
+    return any(map(_UNREADABLE_SNAPSHOT.search, check.errors))
+
+
 def _objects(restic: Restic) -> set[str]:
     return {each for each in restic.backend.lister.objects() if _OBJECT.fullmatch(each)}
 
@@ -114,7 +120,10 @@ def _loss(restic: Restic, objects: Set[str], known: Set[str] | None) -> str:
         return f"the {'configuration' if has_key else 'key'} of restic's repository was gone"
     if known is not None and known <= objects:
         return ""
-    output = restic.run("check", "--with-cache", accepted=[FAILED])
+    cache = ["--with-cache"] if known else []  # after a repair the cache could hide the damage
+    output = restic.run("check", *cache, accepted=[FAILED])
+    if has_unreadable_snapshot(output):
+        return "a snapshot in restic's repository was unreadable"
     if output.code and any(map(_MISSING.search, (*output.errors, *output.lines))):
         return "data of restic's repository were gone"
     if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
