@@ -120,8 +120,11 @@ def _loss(restic: Restic, objects: Set[str], known: Set[str] | None) -> str:
         return f"the {'configuration' if has_key else 'key'} of restic's repository was gone"
     if known is not None and known <= objects:
         return ""
-    cache = ["--with-cache"] if known else []  # after a repair the cache could hide the damage
-    output = restic.run("check", *cache, accepted=[FAILED])
+    return _checked_loss(restic, with_cache=bool(known))  # after a repair the cache could hide the damage
+
+
+def _checked_loss(restic: Restic, *, with_cache: bool) -> str:
+    output = restic.run("check", *["--with-cache"] * with_cache, accepted=[FAILED])
     if has_unreadable_snapshot(output):
         return "a snapshot in restic's repository was unreadable"
     if output.code and any(map(_MISSING.search, (*output.errors, *output.lines))):
