@@ -95,6 +95,6 @@ def test_undo_leaves_nothing_after_another_port_another_name_and_a_formatter(hao
     override.write_text(yaml.safe_dump(yaml.safe_load(override.read_text())))
     assert "lines-missing" not in findings(haop)
     succeed(haop, "adopt", "--undo", "--yes")
-    assert (stack.await_sql(CONTENTS), stack.sql("SHOW max_connections")) == (stack.contents, "30")
-    stack.compose("up", "--detach", "--wait")
+    stack.compose("up", "--detach", "--wait")  # the application's container still has the other port
+    assert (stack.sql(CONTENTS), stack.sql("SHOW max_connections")) == (stack.contents, "30")
     assert (override.exists(), stack.sql(ROWS)) == (False, "1000")
