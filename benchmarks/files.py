@@ -22,6 +22,7 @@ from benchmarks.stack import Stack, running
 from benchmarks.timing import HAOP
 from haop.backup.files import commands
 from haop.backup.files.status import StatusStore
+from haop.backup.store.last_drill import LastDrill
 from haop.cli.dialogue import Terminal
 from haop.core.cluster import Cluster
 from haop.core.project import load
@@ -63,6 +64,7 @@ def protect(stack: Stack, store: Store) -> Cluster:
     cluster = Cluster.of(load(stack.folder / stack.cluster))
     status = StatusStore.of(cluster.project)
     wait_until(lambda: status.read().checked_at, deadline=300, pause=1, waiting_for="the first test of the snapshots")
+    wait_until(LastDrill.of(cluster.project).load, deadline=600, pause=1, waiting_for="the first offsite drill")
     return cluster
 
 
@@ -102,7 +104,7 @@ def measure(stack: Stack, cluster: Cluster, restic: Restic, count: int) -> dict[
     cells = {row: compare(row, *snapshots) for row in ("first", "unchanged")}
     cells |= around_a_scheduled_snapshot(stack, cluster)
     uploads.rename(original)
-    restore = partial(stack.run, HAOP, "restore", "--path=./uploads", "--latest")
+    restore = partial(stack.run, HAOP, "restore", "file", "./uploads", "--yes")
     cells["restore"] = compare("restore", restore, restore_plain)
     for copy in (uploads, plain):
         stack.run("diff", "--recursive", "--brief", str(original), str(copy))

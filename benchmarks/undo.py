@@ -1,4 +1,4 @@
-"""Compares `haop restore --undo` of an UPDATE without WHERE with a restore of that table, on Compose.
+"""Compares `haop undo` of an UPDATE without WHERE with a restore of that table, on Compose.
 
 python -m benchmarks.undo [ROWS ...]     # figures are recorded only for the default, 100000 and 1000000
 """
@@ -66,9 +66,9 @@ def measure(cluster: Cluster, rows: int) -> dict[str, Cell]:
         listed = json.loads(haop(cluster, "backup", "changes", "--since=1h", "--json").output)["changes"]
         commit = [each["commit"] for each in listed if each["kind"] == "updated"][-1]
 
-        restore = haop(cluster, "restore", "--table", "orders", "--before", commit)
+        restore = haop(cluster, "restore", "table", "orders", "--before", commit, "--sql-only")
         settle(cluster)
-        undo = haop(cluster, "restore", "--undo", commit)
+        undo = haop(cluster, "undo", commit, "--sql-only")
         file = haop(cluster, *shlex.split(undo.output.splitlines()[-1])[1:])
         if link.execute(_CHECKSUM).fetchall() != before:
             raise SystemExit("the undo has not brought the rows back")
