@@ -4,7 +4,7 @@ FROM python:3.13-slim-trixie
 COPY requirements.txt /opt/haop/
 RUN pip install --no-cache-dir --require-hashes --requirement /opt/haop/requirements.txt && install -d -o 9090 -g 9090 /data
 # Each release changes this line, so that neither the tag nor the build cache keeps Debian's fixes out.
-ENV BUILT_FOR_HAOP=0.6.0
+ENV BUILT_FOR_HAOP=0.7.0
 # rsync copies an application's files to a second machine. restic backs them up; for some stores it needs ssh or rclone.
 # No pinned versions: they follow the Debian release, and get its fixes.
 # hadolint ignore=DL3008

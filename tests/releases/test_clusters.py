@@ -30,6 +30,7 @@ from tests.releases.versions import (
     FOURTH,
     LAST,
     SECOND,
+    SIXTH,
     THIRD,
     Version,
     append,
@@ -109,6 +110,7 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
         ("local", SECOND),
         ("local", FOURTH),
         ("local", FIFTH),
+        ("local", SIXTH),
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
@@ -146,7 +148,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
             assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
-        if (runtime, commit) == ("local", LAST) and load(project).spec.postgres >= 17:
+        if (runtime, commit) == ("local", SIXTH) and load(project).spec.postgres >= 17:
             old.run(project, "backup")  # incremental, and that release's script would keep its visibility maps
             restored = CURRENT.run(project, "restore", "--table", "ledger", "--latest")
             assert " has 20 rows" in restored.out
@@ -251,7 +253,7 @@ def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
         assert rows(project) == [*range(1, 11)]
 
 
-@pytest.mark.parametrize("commit", [FOURTH, FIFTH, LAST])  # only the last has a journal
+@pytest.mark.parametrize("commit", [FOURTH, FIFTH, SIXTH, LAST])  # the last two have a journal
 def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")

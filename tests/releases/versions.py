@@ -34,8 +34,9 @@ RELEASES = {
     "39f6837": "0.3.0",
     "d6a4ba5": "0.4.0",
     "159948cb": "0.5.0",
+    "6e3001bc": "0.6.0",
 }
-FIRST, SECOND, THIRD, FOURTH, FIFTH, *_, LAST = RELEASES
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, *_, LAST = RELEASES
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ import pytest
 
 from tests import support
 from tests.copies import assert_refused, copy_of
-from tests.releases.versions import LAST, released
+from tests.releases.versions import SIXTH, released
 from tests.steps.protect.stack import plain
 from tests.steps.secrets.built import add_built_application, exposed, notes, removing_image, secrets_of
 
@@ -68,9 +68,9 @@ def test_links_survive_sed_a_copy_and_the_loss_of_their_folder(stack):
 
 
 @pytest.mark.parametrize("command", ["protect", "adopt"])
-def test_project_of_the_last_release_is_told_and_mended_without_a_restart(stack, command):
+def test_project_without_a_private_folder_is_told_and_mended_without_a_restart(stack, command):
     ports = ("--first-port", str(support.free_ports(2))) if command == "adopt" else ()
-    with released(LAST) as old:
+    with released(SIXTH) as old:
         old.run(stack.folder, command, "db", "--backup", str(stack.repository), "--yes", *ports)
     before, started = secrets_of(stack.project), stack.sql("SELECT pg_postmaster_start_time()")
     assert exposed(stack.folder, stack.project) == before.keys()
