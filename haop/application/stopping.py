@@ -69,7 +69,7 @@ def restore_containers(project: Project, *, starts: bool) -> None:
         left = {each.id: each.service for each in containers if starts and each.id in found.services}
         for group in reversed(stop_order(containers)):
             due = [each for each in group if each.id in left]
-            _await_dependencies(docker, due)
+            await_dependencies(docker, due)
             for each in due:
                 with tolerated(f"{each.service} was stopped for a hand-over, and does not run again"):
                     docker.start(each)
@@ -105,7 +105,8 @@ def _disable_restarts(project: Project, docker: OtherProject, containers: Sequen
             docker.set_restart(each, "no")
 
 
-def _await_dependencies(docker: OtherProject, containers: Sequence[Container]) -> None:
+def await_dependencies(docker: OtherProject, containers: Sequence[Container]) -> None:
+    """Wait for the first health checks of the services on which these containers depend."""
     needed = {name for each in containers for name in each.needs}
     with suppress(DeadlineExceeded):  # then they start as after a boot
         wait_until(

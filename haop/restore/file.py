@@ -1,11 +1,13 @@
-"""`haop restore file`: brings back one file or folder, beside the present one."""
+"""`haop restore file`: brings back one file, folder or volume, beside the present one or in its place."""
 
+import math
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
+from haop.application import override_file, services
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
@@ -13,47 +15,50 @@ from haop.application.omissions import Omission
 from haop.backup import commands
 from haop.backup.choice import Target
 from haop.backup.config import Archive
-from haop.backup.files import choice, restore
+from haop.backup.files import choice, replacement, restore
 from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import SharedContainer
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application
 from haop.backup.files.protocol import RestoredFiles
-from haop.backup.files.records import Selection
+from haop.backup.files.records import REPLACEMENT, Selection
+from haop.backup.files.replacement import Surroundings
 from haop.backup.files.restore import Place
 from haop.backup.files.task import latest_selection, repository_of
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
-from haop.clients.docker import file_workers, volumes
-from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
+from haop.core.project import locks
+from haop.core.project.audit import audited
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
-from haop.guard import config as guard
 from haop.model.hint import Hint
 from haop.restore.checks import snapshot
 from haop.restore.outcome import Check, Remark, RestoreOutcome, Verdict
 from haop.restore.preflight import Preflight
+from haop.restore.request import FileRequest
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
 _LONGEST_STEM = 50  # characters of up to four bytes, in a name of at most 255
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PathRestore:
     """A path, and the snapshot from which it comes."""
 
-    text: str  # as the operator has written it
+    cluster: Cluster
+    request: FileRequest
     container: SharedContainer
     chosen: Choice
     manifest: Manifest
     place: Place
-    present: str = ""  # the folder or volume beside which a whole mount is restored
+    around: Surroundings | None = None  # only for a replacement
+    is_beside: bool = False  # a whole mount has files, so the place is a new one
 
     def __str__(self) -> str:
-        return f"{self.text} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
+        return f"{self.request.path} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
 
     @property
     def problems(self) -> list[str]:
@@ -66,109 +71,185 @@ class PathRestore:
         times = (snapshot.last_full(self.chosen, self.manifest, each) for each in self.problems)
         return max(filter(None, times), default=None)
 
-    def check(self, checks: Preflight, target: Target) -> None:
+    def check(self, checks: Preflight) -> None:
         """Check the snapshot for a whole mount. Only the restore shows whether an inner path is a file or a folder.
 
         Raises:
-            Refused: the latest state of a mount is asked for, and that mount was emptied.
+            Refused: the latest state of a mount that was emptied is asked for, as a whole or to replace files.
         """
-        if self.place.only:
-            return
-        if (at := self.fuller_at) and target == Target():
-            emptied = snapshot.file_command(self.text, self.chosen.snapshot.ended)
-            hint = "get the files of before that: " + snapshot.file_command(self.text, at)
+        path = self.request.path
+        if (at := self.fuller_at) and self.request.target == Target() and (self.around or not self.place.only):
             raise Refused(
-                f"the latest snapshot of {self.text} is not complete: {'; '.join(self.problems)}",
-                hint=hint + "; for the latest ones nevertheless: " + emptied,
+                f"the latest snapshot of {path} is not complete: {'; '.join(self.problems)}",
+                hint="get the files of before that: "
+                + self._command(at)
+                + "; for the latest ones nevertheless: "
+                + self._command(self.chosen.snapshot.ended),
             )
-        checks.run(Check.SNAPSHOT, lambda: snapshot.of_path(self.chosen, self.manifest, self.problems, self.text))
+        if not self.place.only:
+            checks.run(Check.SNAPSHOT, lambda: snapshot.of_path(self.chosen, self.manifest, self.problems, path))
+
+    def lines(self) -> list[str]:
+        """Return what the restore will do. Refuses a replacement under a container that haop cannot stop."""
+        if not self.around:
+            return [f"restore {self}"]
+        place, services = self.place, ", ".join(self.around.users(self.place, self.manifest).services)
+        lines = [f"restore {self}, in place of {place.described()}"]
+        lines.append(f"keep the present files as {place.described(place.other_name)}")
+        if services:
+            lines.append(f"stop {services} after the download, and start {services} again")
+        if any(is_below(each, place.wanted) for each in self.around.closed):
+            lines.append("leave PostgreSQL's data and haop's own files in it as they are")
+        return lines
 
     def run(self, checks: Preflight, progress: Progress) -> RestoreOutcome:
         """Restore the path. Refuses a path that the snapshot lacks."""
+        if self.around:
+            with locks.hold_project(self.cluster.project, "restore"):
+                replacement.finish(self.cluster, progress)
+                with audited(self.cluster.project, "replace files") as audit:
+                    audit.detail = str(self)
+                    return self._replace(self.around, checks, progress)
+        if REPLACEMENT.exists(self.cluster.project):  # this restore would delete its staging folder
+            self.container.close()  # the jobs of restores take turns
+            with locks.hold_project(self.cluster.project, "restore"):
+                replacement.finish(self.cluster, progress)
         place = self.place
         done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
-            hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
-            if at := self.fuller_at:
-                hint = "its mount was emptied; look before that: " + snapshot.file_command(self.text, at)
-            raise Refused(f"cannot restore {self}: it has no such path", hint=hint)
+            raise self._no_path_error()
         if done.kept:
-            raise HaopError(f"{done.kept[0]} is in the way", hint="restore that path as a whole")
-        inner = PurePosixPath(place.only).with_name(place.other_name) if done.has_other_name else place.only
-        where = str(Path(place.location, inner))
-        if place.is_volume:
-            where = f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
+            raise HaopError(f"{done.kept[0]} is in the way", hint="restore that path as a whole, with --replace")
         checks.run(Check.SNAPSHOT, lambda: self._remarks(done))
-        restored = [
-            f"{self} as {where}",
-            *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else []),
-        ]
-        is_to_move = (self.present or done.has_other_name) and not checks.is_amiss
-        return checks.outcome(restored, self._use_of_copy() if is_to_move else None)
+        where = place.described(place.other_name if done.has_other_name else "")
+        is_to_use = (self.is_beside or done.has_other_name) and not checks.is_amiss
+        return checks.outcome(self._summary(done, where), self._use_of_copy() if is_to_use else None)
+
+    def _replace(self, around: Surroundings, checks: Preflight, progress: Progress) -> RestoreOutcome:
+        place, application = self.place, around.application
+        done = replacement.run(self.cluster, self.chosen, self.manifest, place, around=around, progress=progress)
+        if not done:
+            raise self._no_path_error()
+        checks.run(Check.SNAPSHOT, lambda: self._remarks(done.files))
+        if done.has_kept:
+            kept = place.described(place.other_name)
+            checks.note(f"the replaced files are kept as {kept}; delete that once the application works")
+        if (override := application.override) and is_in(override.file, place.wanted):
+            try:
+                override_file.write(override)  # an earlier file may start a second server on the node's data
+            except (HaopError, OSError) as error:
+                hint = Hint(f"before any docker compose up: haop adopt {override.service}", "adopt")
+                checks.missing(f"{override.file} lacks haop's override: {error}", hint)
+        for name in sorted(done.users.others):
+            checks.note(
+                f"{name} reads these files too, and was not stopped", f"if it shows old ones: docker restart {name}"
+            )
+        if running := done.users.services:
+            try:
+                services.require_running(application.project, running, running, progress)
+                checks.note(f"running again: {', '.join(running)}")
+            except HaopError as error:
+                checks.missing(f"the application does not work: {error.message}", error.hint)
+        step = None
+        if any(
+            is_in(each, place.wanted) for each in (*application.project.files, f"{application.project.folder}/.env")
+        ):
+            step = (
+                "to deploy the restored Compose files, in the application's folder: docker compose up --detach --build"
+            )
+        elif idle := sorted(done.users.idle - {*running}):
+            checks.note(f"not running before the restore, and not started: {', '.join(idle)}")
+        return checks.outcome(self._summary(done.files, place.described()), None if checks.is_amiss else step)
+
+    def _summary(self, done: RestoredFiles, where: str) -> list[str]:
+        return [f"{self} as {where}", *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else [])]
+
+    def _command(self, at: float) -> str:
+        """Return this command for the last snapshot that was complete at another time."""
+        return snapshot.file_command(self.request.path, at) + (" --replace" if self.around else "")
+
+    def _no_path_error(self) -> Refused:
+        hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
+        if at := self.fuller_at:
+            hint = "its mount was emptied; look before that: " + self._command(at)
+        return Refused(f"cannot restore {self}: it has no such path", hint=hint)
 
     def _use_of_copy(self) -> str:
+        path, chosen = self.request.path, self.chosen
         if self.place.mount.name == COMPOSE_FOLDER and not self.place.only:
             return (
-                f"to deploy that version, copy its Compose files and code into {self.text}, and there: docker compose "
+                f"to deploy that version, copy its Compose files and code into {path}, and there: docker compose "
                 "up --detach --build; in the copy's own folder, Compose would start a second stack without your data"
             )
-        if self.present and self.place.is_volume:
-            mounts = f"-v {self.place.location}:/from:ro -v {self.present}:/to"
-            command = f"docker run --rm -u 0 {mounts} --entrypoint cp {guard.image()['image']} -a /from/. /to"
-            return f"to use the copy, write it over the volume's files while the application is stopped: {command}"
-        return f"{self.text} was left as it is; to use the copy, stop the application, and move the copy into its place"
+        at = math.floor(chosen.until) if chosen.following and chosen.until else 0
+        command = snapshot.file_command(path, max(at, chosen.snapshot.ended))
+        return f"{path} was left as it is; to put that state into place: " + command + " --replace"
 
     def _remarks(self, done: RestoredFiles) -> Iterator[Remark]:
         # A single file that has come back is whole, whatever became of its neighbours.
-        problems = [each for each in self.problems if done.is_folder or self.place.only in each]
-        yield from snapshot.of_path(self.chosen, self.manifest, problems, self.text)
+        path, problems = self.request.path, [p for p in self.problems if done.is_folder or self.place.only in p]
+        yield from snapshot.of_path(self.chosen, self.manifest, problems, path)
         if not (done.files or problems) and (fuller := self.chosen.fuller):
-            hint = "look there: " + snapshot.file_command(self.text, fuller.ended)
-            yield Remark(Verdict.MISSING, f"{self.text} has no file in this snapshot; an earlier one is fuller", hint)
+            hint = "look there: " + self._command(fuller.ended)
+            yield Remark(Verdict.MISSING, f"{path} has no file in this snapshot; an earlier one is fuller", hint)
         yield from (Remark(Verdict.NOTE, each) for each in self.chosen.uncertainties())
 
 
 @contextmanager
-def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Progress) -> Iterator[PathRestore]:
+def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress) -> Iterator[PathRestore]:
     """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing.
 
     The plan can run during the block.
     """
+    text, target = request.path, request.target
     if not text.strip():
         raise Refused("no path is named", hint="for example: ./uploads/logo.png")
-    application = Application.of(cluster.project)
-    if not (application and Archive.name in cluster.project.spec.sidecars):
+    application, archive = Application.of(cluster.project), cluster.project.spec.sidecars.get(Archive.name)
+    if not (application and isinstance(archive, Archive)):
         raise _no_snapshot_error()
     today = latest_selection(cluster)
-    project = application.as_deployed(Layout.of(today) if today else None).project
-    site = ComposeLocation(os.path.realpath(project.folder), project.name)
+    application = application.as_deployed(Layout.of(today) if today else None)
+    site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
     # For any other target haop first reads the database's backups, which may take longer than the container waits.
-    predicted = _present_place(today, text, base, site) if target.time or target == Target() else []
+    is_quick = (target.time or target == Target()) and not request.replaces
+    predicted = _present_place(today, text, base, site) if is_quick else []
     with closing(SharedContainer(repository_of(cluster), restore.mount_points(predicted))) as container:
         chosen, manifest = _choose(cluster, container, target, progress)
         place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
-        if any(is_in(str(PurePosixPath(place.location, only)), each) for each in _database_paths(today)):
-            raise Refused(
-                f"{text} belongs to PostgreSQL's data",
-                hint=Hint("to restore the database: haop restore cluster", "restore"),
-            )
+        place, is_beside = replace(place, only=only), False
+        around = Surroundings.of(application, archive, today) if request.replaces else None
+        why = around.why_closed(place.wanted) if around else None
+        if why == Omission.DATABASE_DATA or any(is_in(place.wanted, each) for each in _database_paths(today)):
+            hint = Hint("to restore the database: haop restore cluster", "restore")
+            raise Refused(f"{text} belongs to PostgreSQL's data", hint=hint)
+        if why:
+            raise Refused(f"{text} belongs to haop, and is never replaced", hint="name a path of the application")
         stamp = f"{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}"
-        other_name = name_beside(Path(place.location, only).name, stamp)
-        if only:
-            place = replace(place, only=only, other_name=other_name)
-        if present := place.location if not only and _exists(place) else "":
+        other_name = name_beside(Path(place.wanted).name, f"{'replaced' if around else 'restored'}-{stamp}")
+        if only or around:
+            place = replace(place, other_name=other_name)
+        elif is_beside := restore.exists(place.location) and not replacement.is_empty(cluster, place, today, progress):
             place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
-        yield PathRestore(text, container, chosen, manifest, place, present)
+        yield PathRestore(
+            cluster=cluster,
+            request=request,
+            container=container,
+            chosen=chosen,
+            manifest=manifest,
+            place=place,
+            around=around,
+            is_beside=is_beside,
+        )
 
 
-def name_beside(name: str, stamp: str) -> str:
-    """Return the name of a restored copy. It keeps its suffix: a web server would show a script without it as text.
+def name_beside(name: str, mark: str) -> str:
+    """Return the name of a copy. It keeps its suffix: a web server would show a script without it as text.
 
-    >>> name_beside("config.php", "1"), name_beside(".env", "1")
-    ('config.restored-1.php', '.env.restored-1')
+    >>> name_beside("config.php", "restored-1"), name_beside(".env", "replaced-1")
+    ('config.restored-1.php', '.env.replaced-1')
     """
     path = PurePosixPath(name)
-    return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
+    return f"{path.stem[:_LONGEST_STEM]}.{mark}{path.suffix[:8]}"
 
 
 def _database_paths(today: Selection | None) -> list[str]:
@@ -188,7 +269,7 @@ def _present_place(today: Selection | None, text: str, base: Path, site: Compose
     with suppress(Refused):
         if today:
             place, only = _find(text, base, restore.places(today.manifest, site))
-            if only and (_exists(place) if place.is_volume else os.path.isdir(place.location)):  # noqa: PTH112 - it never raises
+            if only and (restore.exists(place.location) if place.is_volume else os.path.isdir(place.location)):  # noqa: PTH112 - it never raises
                 return [place]
     return []
 
@@ -222,13 +303,6 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
                 return place, candidate.removeprefix(place.location).lstrip("/")
     names = ", ".join(each.mount.name if each.is_volume else each.location for each in places)
     raise Refused(f"{path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}")
-
-
-def _exists(place: Place) -> bool:
-    docker = Docker()
-    if place.is_volume:
-        return volumes.exists(docker.client, place.location)
-    return file_workers.has_folder(docker, guard.image()["image"], place.location)
 
 
 def _no_snapshot_error() -> Refused:

@@ -78,10 +78,11 @@ class TableRequest(_Request):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileRequest(_Request):
-    """Bring a file or folder of the application back, beside the present one."""
+    """Bring a file or folder of the application back."""
 
     path: str  # as the operator has written it
     target: Target
+    replaces: bool = False  # else it appears beside the present one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

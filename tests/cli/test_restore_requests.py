@@ -105,7 +105,7 @@ OWN_OPTIONS = {
     "undo": {"--with-other-commits", "--table"},
     "restore rows": {"--where", "--column", "--with-parents", "--with-other-deletes", "--with-nearby-deletes"},
     "restore table": {"--schema", "--username"},
-    "restore file": set(),
+    "restore file": {"--replace"},
     "restore cluster": {"--keep-sequences"},
     "restore machine": {"--production", "--skip-ids", "--no-files", "--backup", "--image"},
 }

@@ -244,17 +244,23 @@ def test_restore_of_earlier_rows_offers_the_files_of_then(monkeypatch):
     ("mount", "is_beside", "step"),
     [
         (FOLDER, True, "second stack"),
-        (UPLOADS, True, "move the copy"),
-        (MEDIA, True, "-v shop_media.restored:/from:ro -v shop_media:/to"),
+        (UPLOADS, True, "--replace"),
+        (MEDIA, True, "--replace"),
         (MEDIA, False, "None"),
     ],
 )
-def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, mount, is_beside, step):
+def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_path, mount, is_beside, step):
     done = Mock(kept=(), has_other_name=False, files=3)
     monkeypatch.setattr("haop.backup.files.restore.run", lambda *_: done)
     chosen = choice.Choice(Snapshot(id="1", began=1, ended=2, cluster_id="", files=3))
     planned = PathRestore(
-        mount.name, Mock(), chosen, MANIFEST, Place(mount, f"{mount.location}.restored", {}), mount.location * is_beside
+        cluster=Mock(project=tmp_path),
+        request=Mock(path=mount.name),
+        container=Mock(),
+        chosen=chosen,
+        manifest=MANIFEST,
+        place=Place(mount, f"{mount.location}.restored", {}),
+        is_beside=is_beside,
     )
     assert step in str(planned.run(Preflight(Kind.FILE, Person()), NO_PROGRESS).next)
 

@@ -5,5 +5,6 @@
 - When: begin with `schedule`. The guard calls it; a cluster over several hosts has no guard, and a `timer` instead.
 - restic runs only in a temporary container. `jobs` starts it, `worker/` is its program, and `protocol` is between them.
 - A restore: `choice` finds the snapshots for a target, and `restore` their places on this machine.
+  `replacement` puts a path into place, while its `path_users` are stopped.
 - For the operator: `commands` and `findings`.
 """

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from haop.backup.config import archive_with_files
-from haop.backup.files.records import SELECTION, Status
+from haop.backup.files.records import REPLACEMENT, SELECTION, Status
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
 from haop.core.project import Project
@@ -36,8 +36,13 @@ class FileBackupFeature(Feature):
             raise Refused("backup.files: the guard takes the snapshots, and is off", hint=f"enable it, or {hint}")
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Record the mounts to back up. A failure costs only that backup, and becomes a finding."""
+        """End an interrupted restore, and record the mounts to back up. A failure becomes a finding."""
         project = cluster.project
+        if REPLACEMENT.exists(project):
+            from haop.backup.files import replacement
+
+            with tolerated("containers of the application may still be stopped"):
+                replacement.finish(cluster, progress)
         archive = archive_with_files(project.spec.sidecars)
         if not project.uses_folder or not (
             archive or project.spec.application.hosts_endpoint or SELECTION.exists(project)

@@ -18,11 +18,14 @@ from haop.backup.files.protocol import (
     JOB_FILE,
     JOB_MARK,
     WORK,
+    FindFiles,
     ListSnapshots,
     ReadManifest,
     Restore,
+    Settle,
     SnapshotsLost,
     Store,
+    Swap,
 )
 from haop.backup.files.survey import Survey
 from haop.clients.docker import compose, file_jobs, file_workers
@@ -114,7 +117,7 @@ class FileRepository:
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
     ) -> file_workers.Worker:
-        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore | Survey)
+        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore | Survey | FindFiles | Swap | Settle)
         if not is_reading:
             name, cache = container_name(self.cluster), cache_volume(self.cluster)
             file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})

@@ -61,6 +61,10 @@ class Manifest:
         around = (each for each in self.mounts if f"{path}/".startswith(f"{each.path}/"))
         return max(around, key=lambda each: len(each.location))
 
+    def has_database_at(self, path: str) -> bool:
+        """Return whether a path of the snapshot is a SQLite file, or the folder of another database."""
+        return path in self.database_paths or path in self.sqlite_files
+
 
 def snapshot_path(location: str) -> str:
     """Return the path that a snapshot has for a path of the machine, or for a volume.

@@ -22,6 +22,11 @@ def paths_of(pid: int, target: str) -> list[str]:
     return found
 
 
+def mount_points() -> set[Path]:
+    """Return the mount points of this process."""
+    return {Path(point) for _, _, point in _mounts("self")}
+
+
 def _mounts(process: str) -> Iterator[tuple[str, str, str]]:
     """Yield each mount's device, its folder on that device, and its mount point; see proc_pid_mountinfo(5)."""
     with suppress(OSError):

@@ -165,7 +165,7 @@ class Placement:
     folder: str  # in the container
     file_name: str = ""  # in that folder, for a single file
     only: str = ""  # a path relative to the mount
-    other_name: str = ""  # for `only`, if that exists
+    other_name: str = ""  # for `only`, if that exists and is no empty folder
     closed: tuple[str, ...] = ()  # paths relative to the mount that are the database's today
 
 
@@ -180,6 +180,7 @@ class Restore:
     until: float  # if they are older than this
     only_additions: bool
     is_resumable: bool  # a failure leaves the downloads for the next attempt
+    stages_only: bool = False  # the files stay in the staging folder, for a `Swap`
     user: int  # this machine's operator
     group: int
 
@@ -191,3 +192,33 @@ class RestoredFiles:
     has_other_name: bool = False
     files: int = 0  # and links, that the snapshots have for the placements
     is_folder: bool = False  # the wanted path of the last placement
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindFiles:
+    """The result says whether a folder of the container has any file."""
+
+    top: str
+    closed: tuple[str, ...]  # see `Swap`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Swap:
+    """Put staged files in place of the present ones. The result says whether there were any to keep."""
+
+    top: str  # the folder or volume in the container; all other paths and patterns but `kept` are relative to it
+    only: str  # the path to replace
+    kept: str  # in the container
+    closed: tuple[str, ...] = ()  # patterns of PostgreSQL's and haop's paths, which always stay
+    excluded: tuple[str, ...] = ()  # patterns of the paths that stay unless the snapshot has them
+    mounts: tuple[str, ...] = ()  # the paths that containers mount
+    is_sqlite: bool = False  # the path is a SQLite file
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settle:
+    """Take back a `Swap` with these fields, unless it is complete. The result says whether replaced files are kept."""
+
+    top: str
+    only: str
+    kept: str

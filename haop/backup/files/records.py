@@ -72,6 +72,31 @@ class Status:
         return max(self.taken_at, self.listed_at) if self.taken_at else 0
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """A `haop restore file --replace` that has begun."""
+
+    path: str  # for the operator
+    kept_as: str  # likewise
+    project: str  # of Compose
+    mounts: Mapping[str, str]  # of the container that swaps the files; the first one has the path
+    top: str  # see `Swap`
+    only: str
+    kept: str
+    stopped: Mapping[str, str] = field(default_factory=dict)  # the service by the container's ID
+    is_settled: bool = False  # only the start of the containers is left
+
+    @property
+    def services(self) -> str:
+        """The names of the stopped services."""
+        return ", ".join(sorted({*self.stopped.values()}))
+
+
+REPLACEMENT = Record(
+    "file-replacement.json",
+    Replacement,
+    about="The `haop restore file --replace` that has begun, and the containers that it has stopped.",
+)
 SELECTION = Record(
     "file-backup.json",
     Selection,

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from haop.application import data_mounts
 from haop.application.declared import ComposeLocation
@@ -16,7 +16,7 @@ from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.mounts import operator_ids
 from haop.backup.files.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
-from haop.clients.docker import file_workers
+from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.daemon import Docker
 from haop.guard import config as guard
 from haop.system.progress import Progress
@@ -43,6 +43,36 @@ class Place:
     def folder(self) -> str:
         """The folder or volume in which the restore writes."""
         return str(Path(self.location).parent) if self.mount.is_file else self.location
+
+    @property
+    def inner(self) -> str:
+        """The wanted path, relative to `folder`; empty for all of it."""
+        return Path(self.location).name if self.mount.is_file else self.only
+
+    @property
+    def wanted(self) -> str:
+        """The wanted path. In a volume it begins with the volume's name."""
+        return str(PurePosixPath(self.location, self.only))
+
+    def described(self, name: str = "") -> str:
+        """Return the wanted path for the operator, or its sibling with this name."""
+        path = str(PurePosixPath(self.wanted).with_name(name)) if name else self.wanted
+        if not self.is_volume:
+            return path
+        volume, _, inner = path.partition("/")
+        return f"{inner} in the volume {volume}" if inner else f"the volume {volume}"
+
+    def is_sqlite(self, manifest: Manifest) -> bool:
+        """Return whether the wanted path may have SQLite's journals beside it."""
+        return manifest.has_database_at(str(PurePosixPath(self.mount.path, self.only)))
+
+
+def exists(location: str) -> bool:
+    """Return whether Docker's machine has a volume or a path."""
+    docker = Docker()
+    if location.startswith("/"):
+        return file_workers.has_folder(docker, guard.image()["image"], location)
+    return volumes.exists(docker.client, location)
 
 
 def list_snapshots(repository: Reader, time: datetime | None, progress: Progress) -> Listing:
@@ -91,6 +121,7 @@ def run(
     *,
     only_additions: bool = False,
     is_resumable: bool = False,
+    stages_only: bool = False,
 ) -> RestoredFiles:
     """Restore the chosen files into their places. The result's paths are those of this machine."""
     for place in targets:
@@ -115,10 +146,12 @@ def run(
         until=chosen.until or 0,
         only_additions=only_additions,
         is_resumable=is_resumable,
+        stages_only=stages_only,
         user=user,
         group=group,
     )
-    with progress.step("add the last uploads" if only_additions else "restore the files") as report:
+    title = "download the files" if stages_only else "restore the files"
+    with progress.step("add the last uploads" if only_additions else title) as report:
         done = repository.run(job, RestoredFiles, report, writable=folders)
     kept = (
         folder + path.removeprefix(inner)

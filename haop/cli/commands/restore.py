@@ -346,13 +346,16 @@ def file(
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
     latest: LatestOption = False,
+    replaces: Annotated[bool, typer.Option("--replace", help="Put it in place of the present one.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Bring a file, folder or volume of the application back.
 
-    The default target is --latest. A file that exists is never replaced: its earlier state appears beside it.
+    The default target is --latest. What is missing or empty returns to its place; else the earlier state appears beside
+    the present one. With --replace, haop stops the containers that use the path, puts the earlier state into place,
+    keeps the present one, and starts them again.
 
     Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete.
 
@@ -360,11 +363,13 @@ def file(
     Examples:
       haop restore file ./uploads/logo.png --to-time "yesterday 14:00"
       haop restore file media
+      haop restore file state/app.db --to-name before-migration --replace
     """
     from haop.restore.request import FileRequest
 
     target = parse_target(to_time, to_name, to_lsn, before, latest=latest or not has_target(ctx.params))
-    carry_out(ctx, FileRequest(path=path, target=target, dry_run=dry_run), yes=yes, as_json=as_json)
+    request = FileRequest(path=path, target=target, replaces=replaces, dry_run=dry_run)
+    carry_out(ctx, request, yes=yes, as_json=as_json)
 
 
 @app.command(cls=RestoreCommand)

@@ -118,17 +118,21 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
     """Restore a file or folder of the application."""
     from haop.restore.file import plan
 
-    terminal, target = Terminal(yes), request.target
+    terminal = Terminal(yes)
     checks = Preflight(Kind.FILE, terminal, is_former_spelling=request.is_former_spelling)
-    with plan(open_cluster(ctx), request.path, folder(ctx), target, terminal) as planned:
-        planned.check(checks, target)
+    with plan(open_cluster(ctx), request, folder(ctx), terminal) as planned:
+        planned.check(checks)
+        lines = planned.lines()
         if request.dry_run:
             for remark in planned.chosen.uncertainties():
                 checks.note(remark)
             if planned.place.only:
                 checks.note("only the restore itself finds out whether the snapshot has that path")
-            show(screen.plan(checks, [one_line(f"restore {planned}")]), as_json)
+            show(screen.plan(checks, [*map(one_line, lines)]), as_json)
             return
+        if request.replaces:
+            terminal.tell(lines)
+            terminal.confirm(f"Replace {one_line(request.path)}?")
         outcome = planned.run(checks, terminal)
     result = screen.result(outcome)
     if request.is_former_spelling:  # scripts read the one line of its standard output

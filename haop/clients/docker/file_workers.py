@@ -154,6 +154,14 @@ def has_folder(docker: Docker, image: str, path: str) -> bool:
     return False
 
 
+def has_path(docker: Docker, container: str, path: str) -> bool:
+    """Return whether a container, which need not run, has a path."""
+    client = docker.client
+    with translate_errors(f"look for {path}"):
+        address = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
+        return client.head(address, params={"path": path}, timeout=client.timeout).ok
+
+
 def create_private_folder(docker: Docker, image: str, path: str, user: int, group: int) -> None:
     """Create a folder with mode 700 on Docker's machine, also where only root may."""
     host = {"binds": [f"{path}:/folder"], "cap_drop": ["ALL"], "cap_add": ["CHOWN"], "security_opt": ["label=disable"]}

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import backend, listing, maintenance, repositories, restore, snapshot
+from haop.backup.files.worker import backend, listing, maintenance, repositories, restore, snapshot, swap
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
 from haop.core.state.record import converted
@@ -33,6 +33,11 @@ _WRITING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.Prune: maintenance.prune,
     protocol.Repair: maintenance.repair,
 }
+_WITHOUT_REPOSITORY: dict[type, Callable[[Any], object]] = {
+    protocol.FindFiles: swap.find_files,
+    protocol.Swap: swap.swap,
+    protocol.Settle: swap.settle,
+}
 
 
 def main() -> None:
@@ -46,7 +51,10 @@ def main() -> None:
         if request["kind"] == "Survey":
             _survey(request["job"])
             return
-        writes = getattr(protocol, request["kind"]) in _WRITING
+        if (kind := getattr(protocol, request["kind"])) in _WITHOUT_REPOSITORY:
+            _send(result=_WITHOUT_REPOSITORY[kind](converted(request["job"], kind)))
+            return
+        writes = kind in _WRITING
         found = Repositories(Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text)))
         while True:
             kind = getattr(protocol, request["kind"])

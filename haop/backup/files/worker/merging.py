@@ -21,15 +21,14 @@ def merge(source: Path, target: Path, whole: Collection[Path]) -> list[str]:
     The folders of `whole` are those of databases, whose files must not be mixed with another's; nor must git's.
     """
     if not os.path.lexists(target):
-        _move(source, target)
+        move(source, target)
         return []
     if not (is_folder(source) and is_folder(target)):
         return [] if _is_same(source, target) else [str(target)]
     if source in whole and not _is_part_of(target, source):
         return [] if source.name == ".git" else [str(target)]  # a checkout has its own
-    if not any(target.iterdir()):  # as Docker has created it
-        os.lchown(target, source.stat().st_uid, source.stat().st_gid)
-        shutil.copystat(source, target)
+    if not has_files(target):  # as Docker has created it
+        copy_attributes(source, target)
     return [path for child in [*source.iterdir()] for path in merge(child, target / child.name, whole)]
 
 
@@ -37,7 +36,19 @@ def is_folder(path: Path) -> bool:
     return stat.S_ISDIR(path.lstat().st_mode)
 
 
-def _move(source: Path, target: Path) -> None:
+def has_files(path: Path, ignored: Collection[Path] = ()) -> bool:
+    """Return whether an existing path is, or has, anything else than folders."""
+    return path not in ignored and (not is_folder(path) or any(has_files(each, ignored) for each in path.iterdir()))
+
+
+def copy_attributes(source: Path, target: Path) -> None:
+    """Give a folder the owner, the mode and the ACL of another one."""
+    os.lchown(target, source.stat().st_uid, source.stat().st_gid)
+    shutil.copystat(source, target)
+
+
+def move(source: Path, target: Path) -> None:
+    """Move a path to a name that is free."""
     os.chdir(target.parent)
     if Path.cwd() != target.parent:  # the running application must not lead root's write into another mount
         raise HaopError(f"the folder {target.parent.name} has become a symbolic link")

@@ -6,6 +6,7 @@ So an interrupted restore leaves no half file, which the next one would have to 
 import os
 import shutil
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
@@ -22,9 +23,10 @@ from haop.backup.files.protocol import (
 from haop.backup.files.worker import additions
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS
 from haop.backup.files.worker.listing import read_manifest
-from haop.backup.files.worker.merging import is_folder, merge
+from haop.backup.files.worker.merging import has_files, is_folder, merge
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import literal
+from haop.backup.files.worker.swap import STAGED, staging_for
 from haop.system import programs
 
 
@@ -33,7 +35,7 @@ def run(repositories: Repositories, job: Restore) -> RestoredFiles:
     result, uploads = RestoredFiles(), []
     if job.following:
         uploads = additions.new_paths(repositories, job, read_manifest(repositories, ReadManifest(job.following)))
-    stagings = {Path(each.folder, STAGING) for each in job.placements}
+    stagings = {staging_for(Path(each.folder), each.only) for each in job.placements}
     attempt = f"{job.snapshot[:8]}-{job.until if job.following else 0}"
     mounts = [
         _MountRestore(repositories, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)
@@ -46,6 +48,7 @@ def run(repositories: Repositories, job: Restore) -> RestoredFiles:
         keeps_downloads, result.found = False, bool(found)
         for mount in found:
             mount.install(result)
+        keeps_downloads = job.stages_only and result.found
     finally:
         os.chdir(WORK)
         for staging in () if keeps_downloads else stagings:
@@ -64,8 +67,15 @@ def _prepare_staging(staging: Path, attempt: str | None) -> None:
 class _MountRestore:
     def __init__(self, repositories: Repositories, job: Restore, placement: Placement, subfolder: str) -> None:
         self._repositories, self._job, self._placement = repositories, job, placement
-        self._staging, self._path = Path(placement.folder, STAGING, subfolder), PurePosixPath(placement.path)
+        self._shared_staging = staging_for(Path(placement.folder), placement.only)
+        self._staging, self._path = self._shared_staging / subfolder, PurePosixPath(placement.path)
         self._wanted = self._path / placement.only
+
+    @property
+    def _journals(self) -> tuple[str, ...]:
+        """The suffixes of the files that belong to the wanted one: SQLite applies any journal that it finds."""
+        is_file = self._staged("files", self._wanted).is_file()
+        return SQLITE_JOURNALS if is_file and self._job.manifest.has_database_at(str(self._wanted)) else ()
 
     def download(self, uploads: Sequence[str]) -> bool:
         """Fill the staging folder, and return whether the snapshots have the wanted path."""
@@ -74,6 +84,9 @@ class _MountRestore:
         if not job.only_additions:
             pattern = literal(f"/{self._wanted.relative_to(self._path.parent)}")
             self._download(job.snapshot, str(self._path), "files", f"--include={pattern}")
+            if self._journals and str(self._wanted) not in job.manifest.sqlite_files:  # it has no consistent copy
+                includes = (f"--include={pattern}{suffix}" for suffix in self._journals)
+                self._download(job.snapshot, str(self._path), "files", *includes)
             self._install_sqlite_copies(pattern)
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
         for path in (self._staged("files", self._path / each) for each in self._placement.closed):
@@ -82,7 +95,7 @@ class _MountRestore:
         return os.path.lexists(self._staged("files", self._wanted))
 
     def install(self, result: RestoredFiles) -> None:
-        """Move the staged files that are missing into place."""
+        """Move the staged files that are missing into place, or leave all of them for a swap."""
         placement, job = self._placement, self._job
         top, wanted = self._staged("files", self._path), self._staged("files", self._wanted)
         if (job.manifest.user, job.manifest.group) != (job.user, job.group):
@@ -90,8 +103,14 @@ class _MountRestore:
         result.is_folder = is_folder(wanted)
         result.files += sum(len(files) for _, _, files in os.walk(wanted)) if result.is_folder else 1
         target = Path(placement.folder, placement.file_name)
-        if placement.only and os.path.lexists(target / placement.only):
-            wanted.rename(wanted.with_name(placement.other_name))
+        if job.stages_only:
+            (staged := self._shared_staging / STAGED / placement.file_name).parent.mkdir(exist_ok=True)
+            top.rename(staged)
+            return
+        if placement.only and self._is_taken(target / placement.only, is_for_folder=result.is_folder):
+            for suffix in ("", *self._journals):
+                with suppress(FileNotFoundError):
+                    Path(f"{wanted}{suffix}").rename(wanted.with_name(placement.other_name + suffix))
             result.has_other_name = True
         if not placement.file_name:
             self._restore_attributes(top, target)
@@ -101,6 +120,11 @@ class _MountRestore:
             whole = {self._staged("files", each) for each in inner} | {top / ".git"}
             result.kept += self._additional_code(top, target)
         result.kept += merge(top, target, whole)
+
+    def _is_taken(self, path: Path, *, is_for_folder: bool) -> bool:
+        if is_for_folder:  # Docker creates an empty folder for a mount that is gone
+            return os.path.lexists(path) and has_files(path, [self._shared_staging])
+        return any(os.path.lexists(f"{path}{suffix}") for suffix in ("", *self._journals))
 
     def _additional_code(self, top: Path, target: Path) -> Iterator[str]:
         """Yield the code in the snapshot's folders that the snapshot lacks, such as a later migration."""
@@ -115,12 +139,12 @@ class _MountRestore:
     def _staged(self, part: str, path: PurePosixPath | str) -> Path:
         return self._staging / part / PurePosixPath(path).relative_to(self._path.parent)
 
-    def _download(self, snapshot: str, path: str, part: str, selection: str) -> None:
+    def _download(self, snapshot: str, path: str, part: str, *selection: str) -> None:
         """Restore from the folder above the mount, because restic gives its target no owner and no mode."""
         source, target = f"{snapshot}:{PurePosixPath(path).parent}", f"--target={self._staging / part}"
         options = ("--sparse", "--exclude-xattr=security.*", "--exclude-xattr=trusted.*")  # they need more rights
         restic = self._repositories.holding(snapshot)
-        restic.run("restore", source, target, selection, *options, fills=self._staging)
+        restic.run("restore", source, target, *selection, *options, fills=self._staging)
 
     def _install_sqlite_copies(self, pattern: str) -> None:
         """Put the consistent copy in place of each SQLite file that was in use; any other keeps its exact bytes."""
@@ -163,7 +187,9 @@ class _MountRestore:
 
     def _restore_attributes(self, top: Path, target: Path) -> None:
         """Give an empty folder the mount's owner, mode and ACL. The Compose folder stays the operator's."""
-        if all(each.name == STAGING or may_be_recovery_file(each.name) for each in target.iterdir()):
+        if not has_files(
+            target, [each for each in target.iterdir() if each.name == STAGING or may_be_recovery_file(each.name)]
+        ):
             status, job = top.stat(), self._job
             is_compose_folder = job.manifest.mount_of(self._placement.path).name == COMPOSE_FOLDER
             os.chown(target, job.user if is_compose_folder and job.user else status.st_uid, status.st_gid)
