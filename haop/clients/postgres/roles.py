@@ -99,13 +99,23 @@ def differing_passwords(connection: BoundedConnection, passwords: Mapping[str, s
 def ensure_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
     """Set the passwords of these roles; returns the roles whose password was changed."""
     changed = differing_passwords(connection, passwords)
+    _set_verifiers(connection, {name: verifier(passwords[name]) for name in changed})
+    return changed
+
+
+def ensure_verifiers(connection: BoundedConnection, wanted: Mapping[str, str]) -> tuple[str, ...]:
+    """Give those of these roles that exist their verifiers; returns the roles whose verifier was changed."""
+    changed = {name: wanted[name] for name, stored in verifiers(connection, wanted).items() if stored != wanted[name]}
+    _set_verifiers(connection, changed)
+    return tuple(changed)
+
+
+def _set_verifiers(connection: BoundedConnection, wanted: Mapping[str, str]) -> None:
     _disable_logging(connection)
-    for name in changed:
+    for name, stored in wanted.items():
         # Do not wait for a synchronous standby: it may need this password to connect.
         connection.execute("SET synchronous_commit = local")
-        stored = sql.Literal(verifier(passwords[name]))
-        connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), stored))
-    return changed
+        connection.execute(sql.SQL("ALTER ROLE {} PASSWORD {}").format(sql.Identifier(name), sql.Literal(stored)))
 
 
 def ensure_superuser(connection: BoundedConnection, name: str, password: str) -> None:
@@ -207,6 +217,11 @@ def verifier(password: str) -> str:
     return _verifier(password, os.urandom(16), _ITERATIONS)
 
 
+def md5_hash(user: str, password: str) -> str:
+    """Return a password as PostgreSQL stores it for MD5 authentication."""
+    return "md5" + hashlib.md5((password + user).encode(), usedforsecurity=False).hexdigest()
+
+
 def password_matches(stored: str, user: str, password: str) -> bool:
     """Return whether a password matches the stored SCRAM verifier or MD5 hash.
 
@@ -214,8 +229,7 @@ def password_matches(stored: str, user: str, password: str) -> bool:
     (True, False)
     """
     if stored.startswith("md5"):
-        digest = hashlib.md5((password + user).encode(), usedforsecurity=False)
-        return hmac.compare_digest(stored, f"md5{digest.hexdigest()}")
+        return hmac.compare_digest(stored, md5_hash(user, password))
     if not (found := _SHAPE.fullmatch(stored)):
         return False
     return hmac.compare_digest(stored, _verifier(password, b64decode(found[2]), int(found[1])))

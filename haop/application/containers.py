@@ -1,0 +1,88 @@
+"""Describes the application's containers, running or not, in the terms of a Compose configuration."""
+
+import hashlib
+import json
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+from typing import Any
+
+from haop.application import logins
+from haop.application.data_mounts import SERVICE
+from haop.clients.docker import listing
+from haop.clients.docker.containers import IDENTITY
+from haop.clients.docker.daemon import Docker
+from haop.clients.docker.engine import translate_errors
+
+Details = Mapping[str, Any]  # of `docker inspect`
+_COMPOSE = "com.docker.compose"
+_SECRETS = PurePosixPath("/run/secrets")
+
+
+def of_project(docker: Docker, project: str) -> dict[str, Details]:
+    """Return a container of each service of a Compose project: the newest that runs, or else the newest."""
+    with translate_errors(f"list the containers of {project}"):
+        labels = [f"{_COMPOSE}.project={project}", f"{_COMPOSE}.oneoff=False"]
+        listed = docker.client.containers(all=True, filters={"label": labels})
+    listed.sort(key=lambda entry: (entry["State"] == "running", entry["Created"]))
+    return {entry["Labels"][SERVICE]: details for entry, details in listing.inspected(docker.client, listed)}
+
+
+def naming(docker: Docker, database: Details) -> dict[str, Details]:
+    """Return, by their names, the containers of other projects whose variables name the database's container.
+
+    The name of its service does not count: another project may have a service of that name, too.
+    """
+    project, name = database["Config"]["Labels"].get(f"{_COMPOSE}.project", ""), database["Name"].lstrip("/")
+    if not (networks := [*database["NetworkSettings"]["Networks"]]):
+        return {}
+    with translate_errors("list containers"):
+        listed = docker.client.containers(all=True, filters={"network": networks})
+    others = (
+        entry
+        for entry in listed
+        if entry["Id"] != database["Id"]
+        and entry["Labels"].get(f"{_COMPOSE}.project") != project
+        and IDENTITY not in entry["Labels"]
+    )
+    return {
+        details["Name"].lstrip("/"): details
+        for _, details in listing.inspected(docker.client, others)
+        if logins.names_host(_environment(details).values(), {name})
+    }
+
+
+def as_service(details: Details) -> dict[str, Any]:
+    """Return those keys of a container's service that `logins` reads."""
+    config, mounts = details["Config"], details["Mounts"]
+    targets = (PurePosixPath(mount["Destination"]) for mount in mounts)
+    secrets = {f"{target.name}_FILE": str(target) for target in targets if target.parent == _SECRETS}
+    needed = (config["Labels"] or {}).get(f"{_COMPOSE}.depends_on", "").split(",")
+    networks = details["NetworkSettings"]["Networks"]
+    return {
+        "container_name": details["Name"].lstrip("/"),
+        "hostname": config["Hostname"],
+        "environment": {name: value.replace("$", "$$") for name, value in (secrets | _environment(details)).items()},
+        "volumes": [
+            {"type": mount["Type"], "source": mount.get("Source"), "target": mount["Destination"]} for mount in mounts
+        ],
+        "depends_on": [entry.partition(":")[0] for entry in needed],
+        "networks": {name: {"aliases": network.get("Aliases") or ()} for name, network in networks.items()},
+    }
+
+
+def settings_digest(details: Details) -> str:
+    """Return a digest of what a container runs, and on which files. Compose's own hash changes with its version."""
+    config = details["Config"]
+    mounts = sorted(
+        (mount["Destination"], mount["Source"] if mount["Type"] == "bind" else "") for mount in details["Mounts"]
+    )
+    content = [
+        sorted(config.get("Env") or ()),
+        mounts,
+        *(config.get(key) or None for key in ("Cmd", "Entrypoint", "User", "WorkingDir")),
+    ]
+    return hashlib.sha256(json.dumps(content).encode()).hexdigest()
+
+
+def _environment(details: Details) -> dict[str, str]:
+    return dict(entry.partition("=")[::2] for entry in details["Config"].get("Env") or ())
