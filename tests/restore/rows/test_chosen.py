@@ -153,7 +153,7 @@ def test_an_overwritten_row_is_found_among_similar_commits(shop):
     assert shop.sql("SELECT * FROM public.address WHERE id = 5") == expected
 
     shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
-    assert "has left street the same" in restore(shop, "address", "id = 4", "--column", "street", code=2)
+    assert "has left phone the same" in restore(shop, "address", "id = 6", "--column", "phone", code=2)
     screen = restore(shop, "address", "id = 4", "--column", "street", "--before", commits[0], "--sql-only")
     assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("007",)]
     shop.haop(*shlex.split(screen.rpartition(" haop ")[2]))
@@ -207,24 +207,13 @@ def test_overwritten_later_work_is_no_success(shop):
     mistake = shop.commit("UPDATE address SET street = 'wrong' WHERE id < 5")
     time.sleep(PAUSE)
     shop.write("UPDATE address SET phone = 'later' WHERE id IN (4, 5)")
-    plan = shop.haop("restore", "rows", "address", "--where", "id < 6", "--dry-run")
-    assert "unknown: matching rows whose last change was earlier" in plan
+    assert "has 2 changes" in restore(shop, "address", "id < 6", "--dry-run", code=2)
     screen = restore(shop, "address", "id < 6", "--before", mistake, code=3)
     assert "may be later work, in these rows: 2 of public.address (id = 4; id = 5)" in screen
 
     target = now(shop)
     in_turn(shop, "UPDATE rental SET customer = 1 WHERE id = 1", "UPDATE rental SET customer = 2 WHERE id = 1")
     assert "their old values again" in restore(shop, "rental", "id = 1", "--to-time", target, code=3)
-
-
-@newest
-def test_taking_back_only_the_later_of_two_updates_is_no_success(shop):
-    shop.write(RENTALS)
-    take_backup(shop.cluster)
-    mistake = shop.commit("UPDATE address SET street = 'wrong' WHERE id = 4")
-    time.sleep(PAUSE)
-    shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
-    assert f"unknown: commit {mistake} of " in restore(shop, "address", "id = 4", code=3)
 
 
 @newest

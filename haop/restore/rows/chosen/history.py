@@ -44,6 +44,8 @@ def find(
         nights = search.nights
         search.look_around(next((each for each in nights if each.time <= since), nights[-1]), is_for_all=True)
         search.before(END)
+        if not any(search.sightings()):
+            search.look_for_brief_rows(min(search.states))
         if not (sightings := [*search.sightings()]):
             raise search.refusal("give an earlier --since")
         commits, is_whole = set[int](), True

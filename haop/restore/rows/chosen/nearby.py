@@ -8,8 +8,10 @@ from itertools import takewhile
 
 from haop.restore.rows.chosen import runs
 from haop.restore.rows.chosen.journal import END, Kind, Total, Version, Write
-from haop.restore.rows.chosen.state import State
+from haop.restore.rows.chosen.state import EarlierTable, State
+from haop.restore.rows.migration import without_modifier
 
+_COUNTERS = {"smallint", "integer", "bigint", "numeric"}
 _REACH = timedelta(minutes=1)
 _ROUTINE_SECONDS = 3  # with deletes in so many different seconds afterwards, a table is a queue or a cache
 
@@ -56,6 +58,7 @@ def find(state: State, own: Collection[Write]) -> Nearby:
         near = (each for each in loose if first - runs.PAUSE <= each.time <= last + runs.PAUSE)
         routine = {each.file for each in near if each.lsn not in commits}
     updates = [*_other_updates(state, {each.lsn for each in deletes})]
+    updates += _neighbouring_updates(state, deletes, totals)
     commits |= {each.lsn for each in updates}
     counts = {kind: Counter[str]() for kind in Kind}
     for each in (each for each in totals if each.lsn in commits):
@@ -75,6 +78,49 @@ def _other_updates(state: State, commits: Collection[int]) -> Iterable[Write]:
         if write.lsn in commits and (row := state.journal.origin(write, state.position)) and row not in matches:
             found[row] = write
     return found.values()
+
+
+def _neighbouring_updates(state: State, deletes: Collection[Write], totals: Collection[Total]) -> list[Write]:
+    """Return the updates that may have lowered a counter of the deleted rows in a commit of its own.
+
+    A counter is in a parent of those rows. Without foreign keys, it may be in any other table that is not busy.
+    """
+    if not deletes:
+        return []
+    journal, commits = state.journal, {write.lsn for write in deletes}
+    first, last = min(deletes).time - runs.PAUSE, max(deletes).time + runs.PAUSE
+    counting = state.files(_may_count)
+    parents = {
+        parent
+        for row, referred in state.referred.items()
+        for parent in referred
+        if parent.file in counting and (end := state.fate(row).deletion) and end.lsn in commits
+    }
+    repairs = journal.repairs(state.schemas_file, counting)
+    found = list[Write]()
+    for parent in parents - {*state.matches}:
+        past = takewhile(lambda write: write.kind is Kind.UPDATED, journal.past(parent, state.position))
+        writes = [*takewhile(lambda write: write.time >= first, past), *state.fate(parent).writes]
+        if commits.isdisjoint(write.lsn for write in writes):  # else the deletes have counted by themselves
+            found += (write for write in writes if first <= write.time <= last and write.lsn not in repairs)
+    if state.files(lambda table: table.is_related and not table.is_chosen):
+        return found
+    seconds = {
+        (total.file, int(total.time.timestamp()))
+        for total in totals
+        if total.kind is Kind.UPDATED and not first <= total.time <= last
+    }
+    busy = {file for file, count in Counter(file for file, _ in seconds).items() if count >= _ROUTINE_SECONDS}
+    files = counting - busy - state.files(lambda table: table.is_chosen)
+    near = {total.lsn for total in totals if first <= total.time <= last} - commits - repairs
+    near -= {total.lsn for total in totals if total.kind is Kind.INSERTED}
+    writes_near = journal.writes([Kind.UPDATED], files, min(near, default=END), max(near, default=0))
+    return [*found, *(write for write in writes_near if write.lsn in near)]
+
+
+def _may_count(table: EarlierTable) -> bool:
+    numbers = (column for column in table.columns if without_modifier(column.type) in _COUNTERS)
+    return any(column.number not in table.key for column in numbers)
 
 
 def _first_commit(state: State, own: Collection[Write], commits: Collection[int]) -> int:

@@ -42,6 +42,11 @@ class Pair:
     is_back: bool = False  # it was deleted, and the live row is the one that haop has brought back
     commits: int = 0  # of the application, whose changes separate the two
 
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What the row has in common with itself in another state."""
+        return (self.shape.then.oid, *(self.old[place] for place in self.shape.key))
+
     def differences(self, places: Sequence[int] | None = None) -> list[int]:
         """Return the places in which the live row has another value."""
         live, chosen = self.live or self.old, self.shape.writable if places is None else places

@@ -50,7 +50,7 @@ class Context:
         words += ["--where", request.condition] if request.condition else []
         words += [word for name in request.columns for word in ("--column", name)]
         options = (option for name, option in _OPTIONS.items() if getattr(consent, name))
-        return readable(self.work.command(*words, *target, *options), self.state.question.condition)
+        return readable(self.work.command(*words, *target, *options), request.condition or "")
 
     @property
     def history(self) -> str:
@@ -81,13 +81,13 @@ def offers(context: Context, selection: Selection, mistake: Mistake | None, near
         message = f"dependent rows or references that went at another time, or at an unknown one, stay away: {rows}"
         yield offer(Verdict.MISSING, message, "other_deletes")
     if mistake and (earlier := [each for each in mistake.deleted if each.lsn <= context.state.position]):
-        message = "matching or dependent rows " + _at_another_time({each: mistake.deleted[each] for each in earlier})
+        message = "dependent rows " + _at_another_time({each: mistake.deleted[each] for each in earlier})
         yield offer(Verdict.UNKNOWN, message, "other_deletes", min(earlier).lsn)
     if nearby.commits:
         commits = "..".join(dict.fromkeys(str(context.state.journal.commit(end(nearby.commits))) for end in (min, max)))
         parts = {
             "rows were deleted that no foreign key connects with these, and they stay away": nearby.deleted,
-            "the deletes have updated other rows, such as counters, and those keep their values": nearby.updated,
+            "other rows were updated, such as counters, and those keep their values": nearby.updated,
         }
         message = "; ".join(f"{text}: {_counts(counts)}" for text, counts in parts.items() if counts)
         yield offer(Verdict.UNKNOWN, f"in the same seconds ({commits}), {message}", "nearby_deletes", nearby.first)
@@ -172,7 +172,7 @@ def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:
         yield Remark(Verdict.NOTE, f"the rows that the nearby commits have inserted stay: {_counts(nearby.inserted)}")
 
 
-def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Iterator[Remark]:
+def of_search(context: Context, mistake: Mistake) -> Iterator[Remark]:
     """Yield the earlier changes of matching rows and of their dependents, which the operator may have meant."""
     state, hint = context.state, "to go further back, give --before a commit of: " + context.history
     if older := {write: name for write, name in mistake.older.items() if write.lsn <= state.position}:
@@ -182,19 +182,24 @@ def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Ite
     if earlier := [each for each in mistake.changed if each.lsn <= state.position]:
         last = local_time(max(earlier).time)
         message = f"matching rows whose last change was earlier, up to {last}, stay as they are: {len(earlier):,}"
-        # After an UPDATE of many rows, the last change to some of them is ordinary work.
-        yield Remark(Verdict.UNKNOWN if mistake.last.kind is Kind.UPDATED else Verdict.NOTE, message, hint)
-    repairs = state.journal.repairs(state.schemas_file, state.files(lambda table: table.is_chosen))
-    pasts = (state.journal.past(row, state.position) for row in state.matches)
-    writes = [each for past in pasts if (each := next(past, None)) and each.kind is Kind.UPDATED]
-    reach = runs.PAUSE if mistake.last.kind is Kind.DELETED else LOOK_BACK  # a lock of the account, or the real mistake
-    if own and (recent := [each for each in writes if each.lsn not in repairs and min(own).time - each.time < reach]):
-        last_write = max(recent)
-        commit, time = state.journal.commit(last_write.lsn), local_time(last_write.time)
-        # Of two updates, haop cannot tell which was the mistake, unless the operator has named its columns.
-        is_ambiguous = mistake.last.kind is Kind.UPDATED and not state.question.columns
-        message = f"commit {commit} of {time} has also changed the rows, and that change stays"
-        yield Remark(Verdict.UNKNOWN if is_ambiguous else Verdict.NOTE, message, hint)
+        yield Remark(Verdict.NOTE, message, hint)
+    if mistake.last.kind is Kind.DELETED:
+        repairs = state.journal.repairs(state.schemas_file, state.files(lambda table: table.is_chosen))
+        pasts = (
+            next(state.journal.past(row, state.position), None) for row in state.matches if state.fate(row).deletion
+        )
+        if updates := [write for write in pasts if write and write.kind is Kind.UPDATED and write.lsn not in repairs]:
+            commit, time = state.journal.commit(max(updates).lsn), local_time(max(updates).time)
+            message = f"commit {commit} of {time} has changed the rows before their delete, and that change stays"
+            yield Remark(Verdict.NOTE, message, hint)
+
+
+def of_earlier_runs(context: Context, deletes: Collection[Write]) -> Remark:
+    """Return the remark on the runs of deletes of matching rows that this restore does not take back."""
+    first = context.state.journal.commit(min(deletes).lsn)
+    message = f"further matching rows were deleted up to {local_time(max(deletes).time)}, and stay away"
+    command = context.command(["--before", str(first)], other_deletes=True)
+    return Remark(Verdict.MISSING, message, "to bring them back afterwards: " + command)
 
 
 def of_meantime(context: Context, selection: Selection, commits: Collection[int]) -> Iterator[Remark]:

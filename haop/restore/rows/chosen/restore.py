@@ -2,7 +2,7 @@
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -23,10 +23,12 @@ from haop.restore.checks import deployment, room, snapshot
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
 from haop.restore.request import Consent, RowsRequest
-from haop.restore.rows.chosen import nearby, pairs, remarks, runs, steps
-from haop.restore.rows.chosen.journal import END
+from haop.restore.rows.chosen import choices, edits, merging, nearby, pairs, remarks, runs, samples, steps
+from haop.restore.rows.chosen.choices import Choices
+from haop.restore.rows.chosen.journal import END, Kind, Write
+from haop.restore.rows.chosen.nearby import Nearby
 from haop.restore.rows.chosen.question import Question, ask
-from haop.restore.rows.chosen.remarks import Offer
+from haop.restore.rows.chosen.remarks import Context, Offer
 from haop.restore.rows.chosen.search import Mistake, Search
 from haop.restore.rows.chosen.selection import Entry, Selection, select
 from haop.restore.rows.chosen.state import MOST_FURTHER_ROWS, State
@@ -43,16 +45,39 @@ _COPIES = 4  # of the affected rows on the primary: before, after, their differe
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """The rows of one state. Rows that were deleted at different times have a part for each run of deletes."""
+
+    state: State
+    mistake: Mistake | None  # None: the operator has given the target
+    own: Collection[Write]  # the writes that the matching rows' return takes back
+    nearby: Nearby
+    left: Nearby  # those of the nearby commits that the state does not precede
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
     """The rows that will go back."""
 
-    state: State
-    moment: str  # that state, in a sentence
+    selections: Sequence[tuple[State, Selection]]  # the latest state first
+    moment: str  # those states, in a sentence
     endpoint: Endpoint
-    selection: Selection
     dropped: Sequence[str]  # the columns that are added again
     offers: Sequence[Offer]  # what needs a further consent
     remarks: Sequence[Remark]
+
+    @property
+    def state(self) -> State:
+        """The earliest state."""
+        return self.selections[-1][0]
+
+    @property
+    def entries(self) -> list[Entry]:
+        return [entry for _, selection in self.selections for entry in selection.entries.values()]
+
+    @property
+    def lacks_parents(self) -> bool:
+        return any(selection.parents for _, selection in self.selections)
 
 
 class Planner:
@@ -79,43 +104,68 @@ class Planner:
                 found = listing.contents(service, has_primary=True)
         self.search = Search(service, found, self.question, progress)
         self._state: State | None = None
+        self._found: dict[bool, Sequence[tuple[State, Mistake]]] = {}  # by the consent to other deletes
 
-    def plan(self, consent: Consent) -> Plan:
-        """Recover the state, and select its rows. Nothing is written.
+    def choices(self) -> Choices | None:
+        """Return the changes among which the operator must choose; None if haop can take back the last one.
+
+        Bringing a deleted row back overwrites nothing, so a delete needs no choice.
 
         Raises:
             Refused: no row matches, the condition is wrong, or haop cannot follow the rows.
         """
-        state, mistake = self._find_state(consent)
-        own = runs.writes_of(state)
-        found = beside = nearby.find(state, () if self.question.columns else own)
-        if consent.nearby_deletes and found.commits:
-            state = self._with_nearby(state, found)
-            beside = replace(found, commits=[each for each in found.commits if each <= state.position])
-        commits = {*found.commits, *(each.lsn for each in own)}
-        shared, dropped = steps.find(state, commits, self.search.before), pairs.dropped_columns(state)
-        with session(self._cluster, self._endpoint, self.question.database) as link:
-            live = pairs.read(link, state, dropped)
-        selection = select(state, live, consent, commits, shared)
-        context = remarks.Context(state, self._work(state, selection), self._request, consent)
-        offers = [*remarks.offers(context, selection, mistake, beside)]
-        doubts = [*remarks.of_rows(context, selection, live, dropped), *remarks.of_nearby(context, found)]
-        if mistake:
-            doubts += remarks.of_meantime(context, selection, commits | {each.lsn for each in mistake.run})
-            doubts += remarks.of_search(context, mistake, own)
-        elif not (consent.other_deletes and all(row in live.rows and live.rows[row].is_back for row in state.matches)):
-            doubts += remarks.of_target(context, own)
-        if mistake and not (selection.entries or offers) and max(self.search.repairs(), default=0) < mistake.last.lsn:
-            remarks.refuse_unchanged(context, mistake, doubts)
-        return Plan(
-            state=state,
-            moment=self._moment(state),
+        if self._recovery:
+            return None
+        (state, mistake), *_ = self._find_states(self._request.consent)
+        if not mistake or mistake.last.kind is Kind.DELETED or not (changes := edits.find(self.search)):
+            return None
+        return choices.of(Context(state, self._work(state, ()), self._request, self._request.consent), changes)
+
+    def plan(self, consent: Consent) -> Plan:
+        """Recover the states, and select their rows. Nothing is written.
+
+        Raises:
+            Refused: no row matches, the condition is wrong, or haop cannot follow the rows.
+        """
+        found = self._find_states(consent)
+        parts = [self._part(state, mistake, consent, is_alone=len(found) == 1) for state, mistake in found]
+        commits = {lsn for part in parts for lsn in (*part.nearby.commits, *(write.lsn for write in part.own))}
+        dropped, left = pairs.dropped_columns(parts[0].state), set[Write]()
+        selected = list[tuple[Part, pairs.Pairs, Selection]]()
+        for part in parts:
+            shared = steps.find(part.state, commits, self.search.before)
+            with session(self._cluster, self._endpoint, self.question.database) as link:
+                live = pairs.read(link, part.state, dropped)
+            selection = select(part.state, live, consent, commits, shared)
+            if part.mistake and not merging.fits(selection, (later for _, _, later in selected)):
+                left = part.mistake.run | part.mistake.earlier
+                break
+            selected.append((part, live, selection))
+            left = part.mistake.earlier if part.mistake else set()
+        selections = [(part.state, selection) for part, _, selection in selected]
+        merging.merge(selections)
+        offers, doubts = list[Offer](), list[Remark]()
+        for part, live, selection in selected:
+            context = Context(part.state, self._work(part.state, selection.entries.values()), self._request, consent)
+            if left and part is selected[-1][0]:
+                doubts.append(remarks.of_earlier_runs(context, left))
+            if len(parts) > 1 and (keys := samples.condition(part.state, part.state.matches)):
+                context = replace(context, request=replace(self._request, condition=keys))
+            offers += remarks.offers(context, selection, part.mistake, part.left)
+            doubts += remarks.of_rows(context, selection, live, dropped)
+            doubts += _doubts(context, part, selection, live)
+        plan = Plan(
+            selections=selections,
+            moment=self._moment([state for state, _ in selections]),
             endpoint=self._endpoint,
-            selection=selection,
             dropped=dropped,
             offers=offers,
-            remarks=doubts,
+            remarks=[*dict.fromkeys(doubts)],
         )
+        mistake = parts[0].mistake
+        if mistake and not (plan.entries or offers) and max(self.search.repairs(), default=0) < mistake.last.lsn:
+            remarks.refuse_unchanged(context, mistake, doubts)
+        return plan
 
     def check(self, plan: Plan, checks: Preflight) -> Live:
         """Run the preflight, and describe the live tables.
@@ -123,10 +173,10 @@ class Planner:
         Raises:
             Refused: the rows cannot go back into these tables, or the primary lacks room.
         """
-        cluster, recovery, work = self._cluster, plan.state.recovery, self._work(plan.state, plan.selection)
+        cluster, recovery, work = self._cluster, plan.state.recovery, self._work(plan.state, plan.entries)
         with session(cluster, plan.endpoint, work.database) as link:
             description = examine(link, work, checks)
-        size = sum(len(plan.state.values[row]) for row in plan.selection.entries)
+        size = sum(len(value) + 1 for entry in plan.entries for value in entry.pair.old)
         checks.run(Check.ROOM, lambda: room.for_rows(cluster, _COPIES * size))
         checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
         checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, recovery))
@@ -138,9 +188,11 @@ class Planner:
         database = ["--database", self._request.database] if self._request.database else []
         return Hint(shlex.join(["haop", "restore", "table", self.question.table, *database]), "restore")
 
-    def _find_state(self, consent: Consent) -> tuple[State, Mistake | None]:
+    def _find_states(self, consent: Consent) -> Sequence[tuple[State, Mistake | None]]:
         if not self._recovery:
-            return self.search.find(with_other_deletes=consent.other_deletes)
+            if consent.other_deletes not in self._found:
+                self._found[consent.other_deletes] = self.search.find(with_other_deletes=consent.other_deletes)
+            return self._found[consent.other_deletes]
         title = self._recovery.route.title
         state = self._state = self._state or self.search.read(self._recovery, f"recover {title}")
         if state.error:
@@ -151,9 +203,19 @@ class Planner:
         if not state.matches:
             hint = "the condition describes the rows as they were then; to search for the moment, give no target"
             raise Refused(f"{title} has no row of {self.question.rows}", hint=hint)
-        return state, None
+        return [(state, None)]
 
-    def _with_nearby(self, state: State, found: nearby.Nearby) -> State:
+    def _part(self, state: State, mistake: Mistake | None, consent: Consent, *, is_alone: bool) -> Part:
+        own = runs.writes_of(state)
+        found = left = nearby.find(state, () if self.question.columns else own)
+        if consent.nearby_deletes and found.commits:
+            state = self._with_nearby(state, found)
+            if mistake and not is_alone:
+                state = state.only(mistake.rows)
+            left = replace(found, commits=[lsn for lsn in found.commits if lsn <= state.position])
+        return Part(state=state, mistake=mistake, own=own, nearby=found, left=left)
+
+    def _with_nearby(self, state: State, found: Nearby) -> State:
         first = min(state.position + 1, END if self._recovery else found.first)
         further = [*dict.fromkeys(islice(nearby.addresses(state, found, first - 1), MOST_FURTHER_ROWS + 1))]
         if len(further) > MOST_FURTHER_ROWS:
@@ -179,15 +241,18 @@ class Planner:
         chosen = state.recovery.choice
         return self._first_commit(state) or (chosen.commit or chosen.backup.ended).astimezone().isoformat()
 
-    def _moment(self, state: State) -> str:
+    def _moment(self, states: Sequence[State]) -> str:
         if self._recovery:
             return self._recovery.choice.summary
-        time = state.journal.first_after(state.position).time.astimezone().isoformat(" ", "milliseconds")
-        return f"the state before {time} (commit {self._first_commit(state)})"
+        moments = []
+        for state in reversed(states):
+            time = state.journal.first_after(state.position).time.astimezone().isoformat(" ", "milliseconds")
+            moments.append(f"{time} (commit {self._first_commit(state)})")
+        return f"the state{'s' * (len(states) > 1)} before {', '.join(moments)}"
 
-    def _work(self, state: State, selection: Selection) -> Work:
-        chosen = state.files(lambda table: table.is_chosen)
-        tables = (state.tables[file] for file in {row.file for row in selection.entries} or chosen)
+    def _work(self, state: State, entries: Collection[Entry]) -> Work:
+        chosen = [table for table in state.tables.values() if table.is_chosen]
+        tables = [entry.pair.shape.then for entry in entries] or chosen
         return Work(
             title=f"the changes to {self.question.rows}",
             database=self.question.database,
@@ -213,7 +278,7 @@ def planning(cluster: Cluster, request: RowsRequest, progress: Progress) -> Iter
 def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Prepared:
     """Load the selected rows into a new schema, and write the file that takes them back; no live table changes."""
     by_table = defaultdict[int, list[Entry]](list)
-    for entry in plan.selection.entries.values():
+    for entry in plan.entries:
         by_table[entry.pair.shape.then.oid].append(entry)
 
     def fill(comparison: Comparison) -> None:
@@ -228,13 +293,27 @@ def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Pre
 
     def find_reuse(_link: BoundedConnection, _loaded: Comparison, now: dict[int, Marks], _matched: set[int]) -> Reuse:
         """The WAL has told each row's fate, unless its table has got new files."""
-        then = plan.state.marks
-        existing = {oid for each in plan.state.tables.values() for oid in (each.oid, each.root)} | then.keys()
+        then = {oid: marks for state, _ in plan.selections for oid, marks in state.marks.items()}
+        tables = (table for state, _ in plan.selections for table in state.tables.values())
+        existing = {oid for table in tables for oid in (table.oid, table.root)} | then.keys()
         both = ((oid, then[oid], now[oid]) for oid in then.keys() & now.keys())
         restarted = {oid for oid, old, new in both if old.is_restarted_in(new) and old.is_rewritten_in(new)}
         return Reuse(restarted, now.keys() - existing, ())
 
     return prepare(cluster, live, fill, find_reuse, progress, first=pairs.additions(plan.state, plan.dropped))
+
+
+def _doubts(context: Context, part: Part, selection: Selection, live: pairs.Pairs) -> Iterator[Remark]:
+    """Yield what may belong to the mistake of a part, and does not return."""
+    yield from remarks.of_nearby(context, part.nearby)
+    if part.mistake:
+        commits = {*part.nearby.commits, *(write.lsn for write in (*part.own, *part.mistake.run))}
+        yield from remarks.of_meantime(context, selection, commits)
+        yield from remarks.of_search(context, part.mistake)
+        return
+    are_back = all(row in live.rows and live.rows[row].is_back for row in part.state.matches)
+    if not (context.consent.other_deletes and are_back):
+        yield from remarks.of_target(context, part.own)
 
 
 def _before_drop(cluster: Cluster, question: Question, progress: Progress) -> Target | None:

@@ -1,18 +1,30 @@
 """Keys and values of a few rows of each table, for the plan. Pure."""
 
+import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from haop.model.text import one_line, shortened
 from haop.restore.rows.chosen import primary
+from haop.restore.rows.chosen.journal import Version
 from haop.restore.rows.chosen.pairs import Pair
 from haop.restore.rows.chosen.selection import Entry
+from haop.restore.rows.chosen.state import EarlierTable, State
 from haop.restore.rows.migration import EarlierColumn, without_modifier
 
 _ROWS = 3
 _COLUMNS = 4  # of a row that returns
 _CHARACTERS = 40
 _NUMBERS = {"smallint", "integer", "bigint", "numeric", "real", "double precision", "oid"}
+_MOST_KEYS = 20  # in a condition
+_SECRET_COLUMN = re.compile(
+    r"pass(?!port|enger)|pwd|secret|token|salt|credential|otp|(?<![a-z])pin(?![a-z])|.key", re.IGNORECASE
+)
+_SECRET_TABLE = re.compile(r"secret|token|credential|session|keys?\"?$", re.IGNORECASE)
+# Random text has letters and digits, and no space. A word of so many letters is rare, too.
+_RANDOM = re.compile(r"(?=[\w+=-]*\d)(?=[\w+=-]*[a-z])[\w+=-]{20,}|[a-z]{28,}", re.IGNORECASE | re.ASCII)
+_NO_SECRETS = ("boolean", "date", "time", "interval")  # the beginnings of types
+_LONG_SECRET, _SHOWN = 16, 4  # of a long secret, the beginning tells it from others
 
 
 def keys(pairs: Iterable[Pair]) -> str:
@@ -40,6 +52,56 @@ def lines(entries: Iterable[Entry]) -> Iterator[str]:
             yield f"  and {len(rows) - _ROWS:,} more"
 
 
+def named(table: EarlierTable, values: Mapping[int, bytes]) -> str:
+    """Return the names and values of the columns with these numbers."""
+    columns = {column.number: column for column in table.columns}
+    return ", ".join(f"{columns[number].name} = {value(table, columns[number], raw)}" for number, raw in values.items())
+
+
+def value(table: EarlierTable, column: EarlierColumn, raw: bytes) -> str:
+    """Return the beginning of a value, without what may be a password or a token: a plan ends up in logs and chats."""
+    if (text := primary.text(raw[: 8 * _CHARACTERS])) is None:
+        return "NULL"
+    if without_modifier(column.type) in _NUMBERS:
+        return shortened(text, _CHARACTERS)
+    return f"'{shortened(_without_secrets(table, column, text), _CHARACTERS)}'"
+
+
+def condition(state: State, rows: Collection[Version]) -> str | None:
+    """Return the condition that names a few rows by their keys; None if a command line should not have them."""
+    names, keys = set[str](), []
+    for row in sorted(rows) if len(rows) <= _MOST_KEYS else ():
+        table = state.tables[row.file]
+        pairs = zip(table.columns, state.values[row].split(b"\t"), strict=True)
+        key = {column: primary.text(raw) or "" for column, raw in pairs if column.number in table.key}
+        if not key or any(
+            _without_secrets(table, *part) != part[1] or not part[1].isprintable() for part in key.items()
+        ):
+            return None
+        names.add(_row_of([column.name for column in key]))
+        keys.append(_row_of([_constant(*part) for part in key.items()]))
+    if len(names) != 1:
+        return None
+    return f"{names.pop()} = {keys[0]}" if len(keys) == 1 else f"{names.pop()} IN ({', '.join(keys)})"
+
+
+def _row_of(parts: Sequence[str]) -> str:
+    return parts[0] if len(parts) == 1 else f"({', '.join(parts)})"
+
+
+def _constant(column: EarlierColumn, text: str) -> str:
+    return text if column.type in _NUMBERS and text.isdecimal() else "'" + text.replace("'", "''") + "'"
+
+
+def _without_secrets(table: EarlierTable, column: EarlierColumn, text: str) -> str:
+    if without_modifier(column.type) in _NUMBERS or column.type.startswith(_NO_SECRETS):
+        return text
+    is_long = len(text) >= _LONG_SECRET
+    if _SECRET_COLUMN.search(column.name) or (is_long and _SECRET_TABLE.search(table.root_name)):
+        return f"{text[:_SHOWN]}…" if is_long else "…"
+    return text if column.type == "uuid" else _RANDOM.sub(lambda match: f"{match[0][:_SHOWN]}…", text)
+
+
 def _is_taken(entry: Entry) -> bool:
     return bool(entry.pair.live and not entry.after)
 
@@ -55,7 +117,8 @@ def _row(entry: Entry) -> Iterator[str]:
     after = entry.after or pair.live
     for place in (each for each in shape.writable if pair.old[each] != after[each]):
         column = shape.then.columns[place]
-        yield f"  {column.name}: was {_value(column, pair.old[place])}, is {_value(column, pair.live[place])}"
+        old, live = (value(shape.then, column, row[place]) for row in (pair.old, pair.live))
+        yield f"  {column.name}: was {old}, is {live}"
 
 
 def _key(pair: Pair) -> str:
@@ -63,12 +126,5 @@ def _key(pair: Pair) -> str:
 
 
 def _values(pair: Pair, places: Sequence[int]) -> str:
-    columns = pair.shape.then.columns
-    return ", ".join(f"{columns[place].name} = {_value(columns[place], pair.old[place])}" for place in places)
-
-
-def _value(column: EarlierColumn, value: bytes) -> str:
-    if (text := primary.text(value[: 8 * _CHARACTERS])) is None:
-        return "NULL"
-    text = shortened(text, _CHARACTERS)
-    return text if without_modifier(column.type) in _NUMBERS else f"'{text}'"
+    table = pair.shape.then
+    return named(table, {table.columns[place].number: pair.old[place] for place in places})

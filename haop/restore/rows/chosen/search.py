@@ -18,7 +18,7 @@ from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService
 from haop.errors import Refused
 from haop.model.lsn import Lsn
-from haop.restore.rows.chosen import runs
+from haop.restore.rows.chosen import runs, unseen
 from haop.restore.rows.chosen.journal import END, Journal, Kind, Version, Write
 from haop.restore.rows.chosen.question import Question
 from haop.restore.rows.chosen.state import State
@@ -29,6 +29,9 @@ LOOK_BACK = timedelta(minutes=10)  # somebody who deletes by hand pauses for lon
 _DAY = timedelta(days=1)
 _NIGHTS = (0, 1, 2, 6)  # in which to look, counted from the last one: about a week
 _LOOKS = 2  # for each night, before the deletes of younger rows
+_WIDER_LOOKS = 12  # for a row that none of those states has
+_FURTHER_LOOKS = 4  # for matching rows that were deleted at other times
+_MOST_RUNS = 12  # each costs a recovery
 _STEPS = 3  # back along a run of deletes
 _GIVE_A_TIME = 'give a time at which the rows were right, as: --to-time "yesterday 14:00"'
 
@@ -46,10 +49,13 @@ class Mistake:
 
     last: Write
     run: set[Write]
-    # Before that run: the deletes of matching rows and the recent ones of dependents, each with its table.
+    rows: set[object]  # the identities of the matching rows that the run has written
+    # Before that run, each with its table: the recent deletes of its dependents, and those that are not recent.
     deleted: dict[Write, str] = field(default_factory=dict)
-    older: dict[Write, str] = field(default_factory=dict)  # the deletes of dependents that are not recent
-    changed: set[Write] = field(default_factory=set)  # the last changes of other matching rows, also before it
+    older: dict[Write, str] = field(default_factory=dict)
+    # Also before it, of other matching rows: the runs that have deleted them, and the last updates of those that live.
+    earlier: set[Write] = field(default_factory=set)
+    changed: set[Write] = field(default_factory=set)
 
 
 class Search:
@@ -100,15 +106,23 @@ class Search:
         Raises:
             Refused: no backup reaches it, or PostgreSQL refuses the condition.
         """
-        if further or lsn not in self.states:
-            recovery = Recovery(self._service, self._found, Target(lsn=Lsn(lsn)) if lsn < END else Target())
-            time = recovery.choice.commit or recovery.choice.backup.ended
-            state = self.states[lsn] = self.read(
-                recovery, f"look for the rows in the state of {local_time(time)}", further
-            )
-            if state.error and not state.error.lacks_object:
-                raise state.error
-        return self.states[lsn]
+        if not further and lsn in self.states:
+            return self.states[lsn]
+        recovery = Recovery(self._service, self._found, Target(lsn=Lsn(lsn)) if lsn < END else Target())
+        time = recovery.choice.commit or recovery.choice.backup.ended
+        state = self.read(recovery, f"look for the rows in the state of {local_time(time)}", further)
+        if state.error and not state.error.lacks_object:
+            raise state.error
+        if not further:
+            self.states[lsn] = state
+        return state
+
+    def read_period(self) -> tuple[datetime, int]:
+        """Read the WAL of all nights in which haop would look, and return the time and the position of the first."""
+        night = self._searched_nights()[-1]
+        with self._progress.step(f"look for other changes since {local_time(night.time)}"):
+            self.journal.extend(self._position_before(night.time))
+            return night.time, self._position_of(night) - 1
 
     def look_around(self, night: Night, *, is_for_all: bool = False) -> None:
         """Look for the rows in a night's state, and before some later deletes of rows that no state has shown.
@@ -120,49 +134,84 @@ class Search:
             first = position if is_for_all else max(self._after_last_change(), position)
             # A row that haop has brought back is another row to the WAL.
             repairs = (lsn + 1 for lsn in sorted(self.repairs(), reverse=True) if lsn >= first)
-            deletes = (each.lsn for each in self.unseen(self._chosen_files(), first, END, self.states.values()))
+            deletes = (life.end.lsn for life in self._unseen([Kind.DELETED], first))
             if not (lsn := next((each for each in chain(repairs, deletes) if each not in self.states), None)):
                 return
             self.before(lsn)
 
-    def find(self, *, with_other_deletes: bool) -> tuple[State, Mistake]:
-        """Return the state before the last change of the matching rows, and before the deletes that ran up to it.
+    def look_for_brief_rows(self, first: int) -> None:
+        """Look for rows that have matched only between the states so far, since a position."""
+        self._look_wider([Kind.DELETED, Kind.UPDATED], first, _WIDER_LOOKS, until_found=True)
+
+    def find(self, *, with_other_deletes: bool) -> list[tuple[State, Mistake]]:
+        """Return the last change of the matching rows, with the state before it and the deletes that ran up to it.
+
+        After a delete follow the earlier runs that have deleted other matching rows, each with its own state.
 
         Raises:
             Refused: haop cannot follow the rows.
         """
-        mistake = self._locate()
+        mistake: Mistake | None = self._locate()
+        are_deleted = bool(mistake and mistake.last.kind is Kind.DELETED and not self._question.columns)
+        found = list[tuple[State, Mistake]]()
+        while mistake and len(found) < _MOST_RUNS:
+            later = [each for _, each in found]
+            found.append(self._state_before(mistake, later, with_other_deletes=with_other_deletes))
+            if not are_deleted:
+                break
+            if len(found) == 1:
+                self._look_wider([Kind.DELETED], min(self.states), _FURTHER_LOOKS)
+            mistake = self._mistake([each for _, each in found])
+        if len(found) == 1:
+            return found
+        return [(self._with_own_rows(state, mistake), mistake) for state, mistake in found]
+
+    def _state_before(
+        self, mistake: Mistake, later: Sequence[Mistake], *, with_other_deletes: bool
+    ) -> tuple[State, Mistake]:
+        """Return the state before the run of a mistake, and the mistake as the states on the way there show it."""
         if mistake.last.kind is Kind.DELETED:
             self.journal.extend(self._position_before(min(mistake.run).time - LOOK_BACK))
-            mistake = self._mistake() or mistake  # the journal has numbered its records anew
+            mistake = self._mistake(later) or mistake  # the journal has numbered its records anew
         for step in range(_STEPS):
             if not (lsn := self._unseen_before(mistake, is_first=not step)) or lsn in self.states:
                 break
             self.before(lsn)
-            mistake = self._mistake() or mistake
+            mistake = self._mistake(later) or mistake
         for _ in range(_STEPS):  # a state may have further matching rows, whose changes begin the run
             state = self.before(min(chain(mistake.run, mistake.deleted if with_other_deletes else ())).lsn)
-            mistake = self._mistake() or mistake
+            mistake = self._mistake(later) or mistake
             if min(mistake.run).lsn > state.position:
                 break
-        return state if state.matches else self._last_matching(state), mistake
+        return state if state.matches or later else self._last_matching(state), mistake
+
+    def _with_own_rows(self, state: State, mistake: Mistake) -> State:
+        """Return a state with only the rows of a mistake; an earlier state, if they had ceased to match."""
+        earlier = (each for each in self.states.values() if each.position < mistake.last.lsn)
+        narrowed = (each.only(mistake.rows) for each in (state, *sorted(earlier, key=lambda each: -each.position)))
+        return next((each for each in narrowed if each.matches), state.only(()))
 
     def repairs(self) -> set[int]:
         """Return the commits by which haop has changed rows of the table."""
         schemas_file = max(each.schemas_file for each in self.states.values())
         return self.journal.repairs(schemas_file, self._chosen_files())
 
-    def unseen(self, files: Collection[int], first: int, last: int, states: Collection[State]) -> Iterator[Write]:
-        """Yield the deletes of versions that none of these states has, the last one first."""
-        for write in self.journal.writes([Kind.DELETED], files, first, last):
-            past = self.journal.past_of(write)
-            birth = next((each for each in past if each.lsn < write.lsn or each.kind is Kind.INSERTED), None)
-            born = birth.lsn if birth else 0
-            if born < write.lsn and not any(
-                born <= each.position < write.lsn and write.old.file in each.tables and not each.error
-                for each in states
-            ):
-                yield write
+    def _unseen(self, kinds: Collection[Kind], first: int) -> Iterator[unseen.Life]:
+        """Yield the table's versions that no state has shown, and that such writes have ended since a position."""
+        ends = self.journal.writes(kinds, self._chosen_files(), first, END)
+        return unseen.lives(self.journal, ends, self.states.values())
+
+    def _look_wider(self, kinds: Collection[Kind], first: int, looks: int, *, until_found: bool = False) -> None:
+        """Look in the states that show the most of those versions."""
+        first = max(first, self.backups[-1].end.position)
+        for _ in range(looks):
+            lsn = unseen.fullest(self._unseen(kinds, first))
+            if not lsn or lsn in self.states or (self.before(lsn).matches and until_found):
+                return
+
+    def _searched_nights(self) -> list[Night]:
+        nights = self.nights
+        return [nights[place] for place in sorted({min(each, len(nights) - 1) for each in _NIGHTS})]
 
     def _position_of(self, night: Night) -> int:
         """Return the position before which a night's state ends."""
@@ -193,8 +242,7 @@ class Search:
         )
 
     def _locate(self) -> Mistake:
-        nights = self.nights
-        for night in (nights[place] for place in sorted({min(each, len(nights) - 1) for each in _NIGHTS})):
+        for night in self._searched_nights():
             self._start = self._position_before(night.time - LOOK_BACK)  # or `find` might read all WAL again
             self.look_around(night)
             latest = None if self._mistake() or self._has_followed_row() else self.before(END)
@@ -211,6 +259,9 @@ class Search:
                     " VACUUM FULL or a migration, or they have moved to another partition",
                     hint=_GIVE_A_TIME,
                 )
+        self.look_for_brief_rows(min(self.states))
+        if mistake := self._mistake():
+            return mistake
         if self._has_followed_row():
             since = local_time(night.time)
             raise Refused(f"no row of {self._question.rows} was changed or deleted since {since}", hint=_GIVE_A_TIME)
@@ -230,22 +281,39 @@ class Search:
         mistake = self._mistake()
         return max(mistake.run).lsn + 1 if mistake else 0
 
-    def _mistake(self) -> Mistake | None:
+    def _last_writes(self, later: Sequence[Mistake]) -> list[tuple[Write, State, Version]]:
+        """Return the last write of each matching row; after `later` mistakes, only the deletes that they have left."""
         repairs, changes = self.repairs(), list[tuple[Write, State, Version]]()
         for state, row in self.sightings():
             if not (fate := state.fate(row)).is_lost:
                 past = takewhile(lambda each: each.kind is Kind.UPDATED, self.journal.past(row, state.position))
                 if last := next((each for each in chain(fate.writes[::-1], past) if each.lsn not in repairs), None):
                     changes.append((last, state, row))
-        if not changes:
+        if not later:
+            return changes
+        done = set[object]().union(*(mistake.rows for mistake in later))
+        # A row that was there again before the last mistake is no part of it.
+        sightings = sorted(self.sightings(), key=lambda each: each[0].position)
+        seen = {state.identity(row): state.position for state, row in sightings if state.position < later[0].last.lsn}
+        return [
+            (write, state, row)
+            for write, state, row in changes
+            if write.kind is Kind.DELETED
+            and state.identity(row) not in done
+            and seen.get(state.identity(row), 0) < write.lsn
+        ]
+
+    def _mistake(self, later: Sequence[Mistake] = ()) -> Mistake | None:
+        if not (changes := self._last_writes(later)):
             return None
         last = max(write for write, _, _ in changes)
         # After a repair, the same rows can have been deleted twice within a pause.
-        repaired = max((lsn for lsn in repairs if lsn < last.lsn), default=0)
+        repaired = max((lsn for lsn in self.repairs() if lsn < last.lsn), default=0)
         own = {*runs.chained((write for write, _, _ in changes if write.lsn > repaired), {last})}
-        mistake, matches = Mistake(last, {*own}), {each: {*each.matches} for each in self.states.values()}
         keys = {state.identity(row) for write, state, row in changes if write in own}
+        mistake, matches = Mistake(last, {*own}, keys), {each: {*each.matches} for each in self.states.values()}
         dependents: dict[Write, tuple[object, str]] = {}
+        other_runs = set[Write]()
         for write, state, row in changes:
             if write in own and write.kind is Kind.DELETED:
                 family = runs.family(state, row, matches[state])
@@ -254,13 +322,15 @@ class Search:
                     if end:
                         dependents[end] = state.identity(child), state.tables[child.file].root_name
             elif write not in own and state.identity(row) not in keys:
-                if write.kind is Kind.DELETED:
-                    mistake.deleted[write] = self._question.table
-                else:
+                if write.kind is not Kind.DELETED:
                     mistake.changed.add(write)
+                else:
+                    other_runs |= runs.family(state, row, matches[state]).run
+        if later:
+            mistake.earlier = other_runs
         since = min(mistake.run).time - LOOK_BACK
         # Only the last delete of a row counts: it has come back after the others.
-        for write in {*{dependents[each][0]: each for each in sorted(dependents)}.values()} - mistake.run:
+        for write in {*{dependents[each][0]: each for each in sorted(dependents)}.values()} - mistake.run - other_runs:
             (mistake.deleted if write.time > since else mistake.older)[write] = dependents[write][1]
         return mistake
 
@@ -276,10 +346,10 @@ class Search:
             self.journal.birth(each.old, each.lsn, each.number) for each in mistake.run if each.old.file in chosen
         )
         lowest = max(born + 1, self.journal.first_since(first.time - LOOK_BACK), self.backups[-1].end.position)
-        unseen = {each.lsn: each for each in self.unseen(files, lowest, first.lsn - 1, states)}
-        if not unseen:
+        deletes = self.journal.writes([Kind.DELETED], files, lowest, first.lsn - 1)
+        if not (ends := {life.end.lsn: life.end for life in unseen.lives(self.journal, deletes, states)}):
             return None
-        lsn = min(unseen) if is_first else min(runs.chained(unseen.values(), {first})).lsn
+        lsn = min(ends) if is_first else min(runs.chained(ends.values(), {first})).lsn
         return lsn if lsn < first.lsn else None
 
     def _last_matching(self, empty: State) -> State:

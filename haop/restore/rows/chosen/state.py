@@ -3,13 +3,14 @@
 `sql/copy.sql` and `sql/reader.sql` print them. Only the rows that a delete since may concern are kept.
 """
 
+import copy
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, fields
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from haop.backup.identifiers import format_table_name
 from haop.backup.recovery import Recovery
@@ -91,6 +92,7 @@ class State:
         # The references to rows that may be gone, by parent and by child.
         self.children: dict[Version, list[Reference]] = defaultdict(list)
         self.parents: dict[Version, list[Reference]] = defaultdict(list)
+        self.referred: dict[Version, list[Version]] = defaultdict(list)  # the living parents of rows that may be gone
         self._files: dict[bytes, int] = {}  # by OID
         self._keys: dict[bytes, tuple[tuple[str, ...], bool]] = {}
 
@@ -134,6 +136,12 @@ class State:
         pairs = zip(table.columns, self.values.get(version, b"").split(b"\t"), strict=False)
         return (table.oid, *(value for column, value in pairs if column.number in table.key)) if table.key else version
 
+    def only(self, identities: Collection[object]) -> Self:
+        """Return this state as if only these rows matched."""
+        narrowed = copy.copy(self)
+        narrowed.matches = [row for row in self.matches if self.identity(row) in identities]
+        return narrowed
+
     def address(self, version: Version) -> str:
         return f"{self.tables[version.file].oid}:{version.ctid}"
 
@@ -150,10 +158,13 @@ class State:
         for key, child, child_ctid, parent, parent_ctid in map(bytes.split, _lines(dump)):
             if child not in self._files or parent not in self._files:  # unlogged
                 continue
-            if self.fate(above := self._version(parent, parent_ctid)).may_be_gone:
-                reference = Reference(self._version(child, child_ctid), above, *self._keys[key])
+            below, above = self._version(child, child_ctid), self._version(parent, parent_ctid)
+            if self.fate(above).may_be_gone:
+                reference = Reference(below, above, *self._keys[key])
                 self.children[above].append(reference)
-                self.parents[reference.child].append(reference)
+                self.parents[below].append(reference)
+            elif self.fate(below).deletion:
+                self.referred[below].append(above)
         for line in _lines(dump):
             oid, ctid, role, *values = line.split(b"\t", 3)
             version = self._version(oid, ctid)

@@ -30,9 +30,10 @@ WHERE part.relkind = 'r' AND part.relpersistence = 'p';
 CREATE TABLE haop_rows.keys AS
 SELECT row_number() OVER () AS id, * FROM (
     SELECT DISTINCT coalesce(pg_partition_root(conrelid)::oid, conrelid) AS child, confrelid AS parent, test, columns,
-        confdeltype = 'd' AS sets_default
+        parent_columns, confdeltype = 'd' AS sets_default
     FROM pg_constraint, LATERAL (
-        SELECT array_agg(quote_ident(c.attname) ORDER BY place) AS columns, string_agg(format(
+        SELECT array_agg(quote_ident(c.attname) ORDER BY place) AS columns,
+            array_agg(quote_ident(p.attname) ORDER BY place) AS parent_columns, string_agg(format(
             'p.%I OPERATOR(%s.%s) c.%I%s', p.attname, oprnamespace::regnamespace, oprname, c.attname,
             ' COLLATE ' || nullif(nullif(p.attcollation, c.attcollation), 0)::regcollation), ' AND ' ORDER BY place) AS test
         FROM generate_subscripts(conkey, 1) AS place JOIN pg_operator ON pg_operator.oid = conpfeqop[place]

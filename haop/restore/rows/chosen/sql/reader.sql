@@ -38,21 +38,41 @@ END $$;
 CREATE FUNCTION pg_temp.link(is_upward boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     key record;
+    part record;
+    known text;
 BEGIN
     ANALYZE frontier;
     FOR key IN
-        SELECT id, test, places, CASE WHEN is_upward THEN 'c' ELSE 'p' END AS known,
-            (SELECT CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass FROM pg_class WHERE oid = child) AS child,
-            (SELECT CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass FROM pg_class WHERE oid = parent) AS parent
-        FROM keys JOIN (
-            SELECT above, array_agg(place) AS places FROM frontier JOIN families ON member = relation AND is_in_keys GROUP BY above
-        ) AS by_table ON above = CASE WHEN is_upward THEN child ELSE parent END, wish
-        WHERE wish.columns IS NULL OR wish.columns && keys.columns OR child <> chosen OR parent = chosen
+        SELECT keys.*, CASE WHEN is_upward THEN child ELSE parent END AS near, CASE WHEN is_upward THEN parent ELSE child END AS far,
+            array_to_string(CASE WHEN is_upward THEN keys.columns ELSE parent_columns END, ', ') AS near_columns
+        FROM keys, wish
+        WHERE CASE WHEN is_upward THEN child ELSE parent END IN (
+                SELECT above FROM frontier JOIN families ON member = relation AND is_in_keys)
+            AND (wish.columns IS NULL OR wish.columns && keys.columns OR child <> chosen OR parent = chosen)
     LOOP
+        -- Each partition is asked only for its own rows. A table for each call would fill the lock table.
+        known := format('pg_temp.known_%s_%s', key.id, is_upward);
+        IF to_regclass(known) IS NULL THEN
+            EXECUTE format(
+                'CREATE TABLE %s AS SELECT tableoid AS "haop table", ctid AS "haop place", %s FROM ONLY %s WITH NO DATA',
+                known, key.near_columns, key.near::regclass);
+        END IF;
+        FOR part IN
+            SELECT relation, array_agg(place) AS places FROM frontier JOIN families ON member = relation AND is_in_keys
+            WHERE above = key.near GROUP BY relation
+        LOOP
+            EXECUTE format(
+                'INSERT INTO %s SELECT tableoid, ctid, %s FROM ONLY %s WHERE ctid = ANY ($1)',
+                known, key.near_columns, part.relation::regclass) USING part.places;
+        END LOOP;
+        EXECUTE format('ANALYZE %s', known);
         EXECUTE format(
-            'INSERT INTO links SELECT $1, c.tableoid, c.ctid, p.tableoid, p.ctid FROM %s AS c JOIN %s AS p ON %s'
-            ' WHERE %4$s.ctid = ANY ($2) AND (%4$s.tableoid, %4$s.ctid) IN (TABLE frontier)',
-            key.child, key.parent, key.test, key.known) USING key.id, key.places;
+            CASE WHEN is_upward
+                THEN 'INSERT INTO links SELECT $1, c."haop table", c."haop place", p.tableoid, p.ctid FROM %s AS c JOIN %s AS p ON %s'
+                ELSE 'INSERT INTO links SELECT $1, c.tableoid, c.ctid, p."haop table", p."haop place" FROM %s AS p JOIN %s AS c ON %s' END,
+            known, (SELECT CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass FROM pg_class WHERE oid = key.far), key.test)
+        USING key.id;
+        EXECUTE format('DELETE FROM %s', known);
     END LOOP;
     DELETE FROM frontier;
 END $$;

@@ -1,0 +1,133 @@
+"""`haop restore rows` without a target guesses no change, and loses none of several deletes."""
+
+import json
+import re
+import shlex
+import time
+
+import pytest
+
+from tests.backup.recipes import Operator
+from tests.backup.support import take_backup
+from tests.restore.rows.test_chosen import FEEDS, OF_FEEDS, PAUSE, follow, in_turn, restore
+from tests.tiers.versions import NEWEST
+
+pytestmark = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
+
+PEOPLE = """
+    CREATE TABLE people (id int PRIMARY KEY, street text, phone text, version int DEFAULT 0);
+    INSERT INTO people SELECT n, 'street ' || n, 'phone ' || n FROM generate_series(1, 3) AS n"""
+
+
+def refusal(database, table, condition, *options):
+    """Return the screen of a script that is refused, and the arguments of each choice's command."""
+    printed = database.haop("restore", "rows", table, "--where", condition, *options, "--yes", "--json", code=2)
+    hint = json.loads(printed.splitlines()[-1])["hint"]
+    return printed, [shlex.split(command) for command in re.findall(r"change \d+: haop (.*)", hint)]
+
+
+def test_a_script_gets_each_change_with_its_values_and_a_command_that_keeps_the_others(shop):
+    shop.write(PEOPLE)
+    take_backup(shop.cluster)
+    wrong = shop.commit("UPDATE people SET street = 'wrong', version = 1 WHERE id = 1")
+    take_backup(shop.cluster)  # a night has passed
+    rightful = shop.commit("UPDATE people SET phone = 'new', version = 2 WHERE id = 1")
+    live = shop.rows("people")
+
+    screen, (first, second) = refusal(shop, "people", "id = 1")
+    assert shop.rows("people") == live
+    assert re.search(rf"1  \d{{4}}-.* commit {wrong}\n +id = 1: street from 'street 1' to 'wrong'", screen)
+    assert re.search(rf"2  \d{{4}}-.* commit {rightful}\n +id = 1: phone from 'phone 1' to 'new'", screen)
+    assert second[-2:] == ["--before", rightful]
+    assert "the later values of version stay" in screen
+    shop.haop(*first, "--yes")
+    assert shop.sql("SELECT * FROM public.people WHERE id = 1") == [(1, "street 1", "new", 2)]
+
+
+def test_a_column_is_no_choice_unless_only_one_change_has_written_it(shop):
+    shop.write(PEOPLE)
+    in_turn(
+        shop, *(f"UPDATE people SET {each} WHERE id = 1" for each in ("street = 'a'", "phone = 'b'", "street = 'c'"))
+    )
+    screen, commands = refusal(shop, "people", "id = 1", "--column", "street")
+    assert len(commands) == 2
+    assert "overwrites the later values of street" in screen
+    restore(shop, "people", "id = 1", "--column", "phone")
+    assert shop.sql("SELECT street, phone FROM public.people WHERE id = 1") == [("c", "phone 1")]
+
+
+def test_a_terminal_asks_also_if_the_changes_are_of_different_rows(shop):
+    shop.write(PEOPLE)
+    shop.write("UPDATE people SET street = 'wrong' WHERE id = 1")
+    time.sleep(PAUSE)
+    shop.write("UPDATE people SET street = 'moved' WHERE id = 2")
+    Operator(shop.cluster).type("restore", "rows", "people", "--where", "id < 3", answer="7\n1\ny")
+    assert shop.sql("SELECT street FROM public.people ORDER BY id") == [("street 1",), ("moved",), ("street 3",)]
+
+
+def test_a_change_before_a_rewrite_of_the_table_is_listed(shop):
+    shop.write(PEOPLE)
+    take_backup(shop.cluster)
+    shop.write("UPDATE people SET street = 'wrong' WHERE id = 1")
+    shop.sql("VACUUM FULL public.people")
+    shop.write("UPDATE people SET phone = 'new' WHERE id = 1")
+    screen, commands = refusal(shop, "people", "id = 1")
+    assert (len(commands), "street from 'street 1' to 'wrong'" in screen) == (2, True)
+
+
+@pytest.mark.parametrize("is_backed_up", [True, False])
+def test_feeds_that_were_deleted_at_different_times_each_return_with_their_entries(shop, is_backed_up):
+    shop.write(f"""{FEEDS}; CREATE TABLE twins (id int PRIMARY KEY, one int REFERENCES feeds ON DELETE CASCADE,
+        other int REFERENCES feeds ON DELETE CASCADE); INSERT INTO twins VALUES (1, 1, 2);
+        CREATE TABLE pins (id int PRIMARY KEY, one int REFERENCES feeds ON DELETE SET NULL,
+        other int REFERENCES feeds ON DELETE CASCADE); INSERT INTO pins VALUES (1, 1, 2)""")
+    if is_backed_up:
+        take_backup(shop.cluster)
+    tables = (*OF_FEEDS, "twins", "pins")
+    expected = shop.rows(*tables)
+    in_turn(shop, *(f"DELETE FROM entries WHERE id = {n}" for n in range(2, 21, 2)), "DELETE FROM feeds WHERE id = 1")
+    time.sleep(PAUSE)
+    shop.write("INSERT INTO entries VALUES (99, 2, 'between')")
+    expected[3] = sorted([*expected[3], "(99,2,between)"])
+    in_turn(shop, "DELETE FROM entries WHERE feed = 2", "DELETE FROM feeds WHERE id = 2")
+
+    restore(shop, "feeds", "id IN (1, 2)")
+    assert shop.rows(*tables) == expected
+    assert "nothing was changed" in restore(shop, "feeds", "id IN (1, 2)")
+
+
+def test_rows_that_are_younger_than_the_backup_are_found(shop):
+    shop.write("CREATE TABLE carts (id int PRIMARY KEY, owner text)")
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO carts VALUES (1, 'ana'), (2, 'ben')")
+    time.sleep(1)
+    in_turn(shop, "DELETE FROM carts WHERE id = 1", "UPDATE carts SET owner = 'wrong'")
+    time.sleep(PAUSE)
+    in_turn(shop, *["INSERT INTO carts VALUES (3)", "DELETE FROM carts WHERE id = 3"] * 20)
+    restore(shop, "carts", "owner = 'ana'")
+    restore(shop, "carts", "owner = 'ben'")
+    assert shop.rows("carts") == [["(1,ana)", "(2,ben)"]]
+
+
+@pytest.mark.parametrize(("reference", "order"), [("REFERENCES forums", 1), ("REFERENCES forums", -1), ("", 1)])
+def test_a_counter_that_fell_in_a_neighbouring_commit_is_offered(shop, reference, order):
+    shop.write(f"""
+        CREATE TABLE forums (id int PRIMARY KEY, posts int); INSERT INTO forums VALUES (1, 2);
+        CREATE TABLE posts (id int PRIMARY KEY, forum int {reference}); INSERT INTO posts VALUES (1, 1), (2, 1)""")
+    take_backup(shop.cluster)
+    expected = shop.rows("forums", "posts")
+    in_turn(shop, *["DELETE FROM posts WHERE id = 1", "UPDATE forums SET posts = posts - 1"][::order])
+    follow(shop, "restore", "rows", "posts", "--where", "id = 1", code=3)
+    assert shop.rows("forums", "posts") == expected
+
+
+def test_the_plan_shows_no_whole_token(shop):
+    secrets = "9f86d081884c7d659a2feaa0c55ad015", "hunter2", "ghp_16C7e42F292c6912E7710c838347"
+    shop.write("CREATE TABLE logins (id int PRIMARY KEY, access_token text, password text, link text, name text)")
+    shop.write("INSERT INTO logins VALUES (1, '{}', '{}', '/?k={}', 'Ana')".format(*secrets))
+    expected = shop.rows("logins")
+    shop.write("DELETE FROM logins")
+    screen = restore(shop, "logins", "id = 1")
+    assert "access_token = '9f86…'" in screen
+    assert [secret for secret in secrets if secret[:7] in screen] == []
+    assert shop.rows("logins") == expected
