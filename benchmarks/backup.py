@@ -37,7 +37,6 @@ from tests.backup.support import with_repository
 FULL_SCALE = 130  # pgbench scale factor: 2 GB
 SCALE = int(os.environ.get("HAOP_BENCH_SCALE", FULL_SCALE))
 RUNS = int(os.environ.get("HAOP_BENCH_RUNS", "3"))
-_CHANGES = 1000  # transactions of pgbench between a full backup and the incremental one
 _MIB = 2**20
 # PostgreSQL's defaults, instead of the tests' quick settings.
 DEFAULTS = {"fsync": "on", "max_wal_size": "1GB", "min_wal_size": "80MB", "shared_buffers": "128MB"}
@@ -55,7 +54,7 @@ def main() -> None:
         small = rounds(cluster, sides, memory, 1)
     with three_sides(SCALE) as (cluster, sides):
         large, timed = rounds(cluster, sides, memory, 1), rounds(cluster, sides, seconds, RUNS)
-    for step, aim in (("full", 1.1), ("incremental", None), ("restore", 1.1), ("stored", 1.2)):
+    for step, aim in (("full", 1.1), ("restore", 1.1), ("stored", 1.2)):
         print(f"\n{step}")
         medians = {name: statistics.median(values) for name, values in timed[step].items()}
         for name, values in timed[step].items():
@@ -63,8 +62,7 @@ def main() -> None:
                 print(f"  {name:44} {medians[name]:7.1f} MiB")
             else:
                 show(name, values)
-        if aim:
-            ratio("to the best peer", medians["haop"], min(medians["Barman"], medians["pgBackRest"]), aim)
+        ratio("to the best peer", medians["haop"], min(medians["Barman"], medians["pgBackRest"]), aim)
         record_row(step, medians)
     for step in ("full", "restore"):
         print(f"\npeak memory, {step}: at a tenth of the size, and at the whole")
@@ -116,17 +114,13 @@ def rounds(cluster: Cluster, sides: Mapping[str, Side], meter: Meter, runs: int)
         for name, side in sides.items():
             settle(cluster, side)
             with meter(found["full"][name]):
-                side.back_up(full=True)
+                side.back_up()
             files = (path for path in side.newest().rglob("*") if path.is_file())
             found["stored"][name].append(sum(path.stat().st_size for path in files) / _MIB)
             settle(cluster, side)
             with ExitStack() as server, meter(found["restore"][name]):  # shutdown is not measured
                 server.enter_context(serving(cluster, side.restore()))
             side.discard()
-            bench(cluster, "-n", "-t", str(_CHANGES))
-            settle(cluster, side)
-            with meter(found["incremental"][name]):
-                side.back_up(full=False)
     return found
 
 

@@ -80,7 +80,7 @@ class Side(Protocol):
     def settle(self) -> None:
         """Run the tool's maintenance between backups; not timed."""
 
-    def back_up(self, *, full: bool) -> None:
+    def back_up(self) -> None:
         """Take a backup, and wait until its WAL is in the archive."""
 
     def newest(self) -> Path:
@@ -104,8 +104,8 @@ class Haop:
     def settle(self) -> None:
         """Nothing to do: the backup service runs continuously."""
 
-    def back_up(self, *, full: bool) -> None:
-        succeeds((HAOP, "-C", str(self._cluster.project.root), "backup", *(["--full"] if full else [])))
+    def back_up(self) -> None:
+        succeeds((HAOP, "-C", str(self._cluster.project.root), "backup"))
 
     def newest(self) -> Path:
         return max(self._backups.glob("[0-9]*Z"))
@@ -185,8 +185,8 @@ class Barman(_Peer):
             self._run("switch-wal", "--force", "--archive", "shop")
         self._run("archive-wal", "shop")
 
-    def back_up(self, *, full: bool) -> None:
-        self._run("backup", "--wait", *([] if full else ["--incremental", "latest"]), "shop")
+    def back_up(self) -> None:
+        self._run("backup", "--wait", "shop")
 
     def newest(self) -> Path:
         return max(self._home.glob("shop/base/*"))
@@ -213,8 +213,8 @@ class PgBackRest(_Peer):
     def settle(self) -> None:
         """Nothing to do: the server runs `archive_command`."""
 
-    def back_up(self, *, full: bool) -> None:
-        self._run("backup", f"--type={'full' if full else 'incr'}")
+    def back_up(self) -> None:
+        self._run("backup", "--type=full")
 
     def newest(self) -> Path:
         return max(self._home.glob("backup/shop/*F"))

@@ -195,7 +195,6 @@ TABLES = {
         {"haop": "haop", "Barman": "Barman 3.19", "pgBackRest": "pgBackRest 2.60"},
         {
             "full": ("full backup", "{:.1f} s"),
-            "incremental": ("incremental backup, after 1,000 transactions", "{:.1f} s"),
             "restore": ("restore, until a server answers", "{:.1f} s"),
             "stored": ("a full backup on disk", "{:.0f} MiB"),
             "memory-full": ("peak memory of a full backup: 0.2 GB; 2 GB", "{:.0f} MiB; {:.0f} MiB"),

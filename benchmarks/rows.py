@@ -53,7 +53,7 @@ def measure(cluster: Cluster, rows: int) -> dict[str, Cell]:
         link.execute(_TABLES.format(rows=rows))
         link.execute("VACUUM ANALYZE customers, orders, payments")
         before = link.execute(_CHECKSUM).fetchall()
-        take_backup(cluster, full=True)
+        take_backup(cluster)
         for customer, side in enumerate(["target", "no target"] * _ROUNDS, 7):
             ((time,),) = link.execute("SELECT clock_timestamp()::text")
             for table, column in ("payments", "customer"), ("orders", "customer"), ("customers", "id"):

@@ -58,7 +58,7 @@ def measure(cluster: Cluster, rows: int) -> dict[str, Cell]:
         link.execute(_TABLES.format(rows=rows))
         link.execute("VACUUM ANALYZE orders")
         before = link.execute(_CHECKSUM).fetchall()
-        take_backup(cluster, full=True)
+        take_backup(cluster)
         begun = time.perf_counter()
         link.execute("UPDATE orders SET state = 'cancelled'")
         mistake = time.perf_counter() - begun

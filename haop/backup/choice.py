@@ -162,9 +162,13 @@ def find_route(repository: Repository, target: Target, now: datetime) -> Route:
     )
     if not backups or beyond or (target.time and target.time > now):
         raise _unreachable_error(title, repository)
+    # An incremental backup can have wrong rows, so it comes after the full backup of its chain.
+    ranks = {backup.id: rank for rank, backup in enumerate(reversed(repository.backups))}
+    backups = tuple(sorted(backups, key=lambda backup: (ranks[repository.chain(backup)[0]], bool(backup.parent))))
     if not target.is_test and backups[0].suspect:
-        sound = next((each for each in backups if not each.suspect and not repository.is_standalone(each)), None)
-        backups = tuple(sorted(backups, key=lambda each: each is not sound))
+        full = (backup for backup in backups if not backup.parent and not repository.is_standalone(backup))
+        sound = next((backup for backup in full if not backup.suspect), None)
+        backups = tuple(sorted(backups, key=lambda backup: backup is not sound))
     return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
 
 
@@ -217,10 +221,7 @@ def wal_runs(repository: Repository, history: History) -> Sequence[WalRun]:
 
 
 def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, scan: Scan) -> Choice | None:
-    """Return where a recovery from this backup stops.
-
-    Returns None if the backup is not consistent by then, or a later backup gets further.
-    """
+    """Return where a recovery from this backup stops; None if the backup is not consistent by then."""
     reached = scan.later or scan.end
     if reached is None or reached < backup.end or scan.stop is None:
         return None
@@ -230,8 +231,6 @@ def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, sca
     at_limit = wal.limit is not None and reached >= wal.limit and not (path.lsn and path.lsn <= wal.limit)
     exact = (path.lsn is not None and reached >= path.lsn) or (path.time is not None and path.time == scan.commit)
     complete = not at_limit and (scan.later is not None or exact)
-    if not complete and any(each.start > reached for each in path.backups[path.backups.index(backup) + 1 :]):
-        return None  # a suspect backup begins after the end of this WAL
     return Choice(
         title=path.title,
         backup=backup,

@@ -63,8 +63,7 @@ def estimate_space(cluster: Cluster) -> space.Estimate | None:
         service = BackupService.of(cluster)
         for backup in reversed(service.read(nowait=True).backups):
             if not backup.parent:
-                postgres = cluster.project.spec.postgres
-                return space.estimate(service.archive, postgres, backup.kibibytes * 1024, has_store=True)
+                return space.estimate(service.archive, backup.kibibytes * 1024, has_store=True)
     return None
 
 
@@ -128,8 +127,8 @@ def offsite_contents(cluster: Cluster, time: datetime | None = None) -> Sequence
         return store.lineages()
 
 
-def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable: bool = False) -> Backup:
-    """Take a base backup; from PostgreSQL 17 on an incremental one, unless `full`.
+def take(cluster: Cluster, progress: Progress, *, unless_restorable: bool = False) -> Backup:
+    """Take a base backup.
 
     With `unless_restorable`, a backup that the schedule is just taking is returned instead.
 
@@ -138,13 +137,33 @@ def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable:
         HaopError: the backup failed.
     """
     services, taken = BackupService.all_of(cluster), []
-    kind = ["first"] if unless_restorable else ["full"] if full else []
+    kind = "first" if unless_restorable else "full"
     with audited(cluster.project, "backup") as outcome:
         for service in services:
             with progress.step(f"take a backup{_host_suffix(service)}"):
-                taken.append(repository.parse_backup(service.run("take", *kind).splitlines()[-1]))
+                taken.append(repository.parse_backup(service.run("take", kind).splitlines()[-1]))
         outcome.detail = f"{taken[0].id}, {taken[0].kibibytes // 1024} MiB"
     return taken[0]
+
+
+def supersede_chain(cluster: Cluster, progress: Progress) -> tuple[Finding, ...]:
+    """Take a backup if the newest one is incremental, and return a finding if that fails."""
+    try:
+        services = BackupService.all_of(cluster)
+        if not any(health(cluster, service.name, asks_primary=False).ends_with_chain for service in services):
+            return ()
+    except HaopError:  # The status reports a service that is stopped, or does not answer.
+        return ()
+    try:
+        take(cluster, progress, unless_restorable=True)
+    except HaopError as error:
+        message = f"the newest backup is incremental, and a full one failed: {error.message}"
+        return (
+            Finding(
+                code="backup-failed", severity=Severity.ERROR, node=Archive.name, message=message, hint="haop backup"
+            ),
+        )
+    return ()
 
 
 def _host_suffix(service: BackupService) -> str:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
@@ -58,8 +58,6 @@ class Archive(Sidecar):
     second_host: str | None = None  # another one, with a repository of its own at that path
     times: tuple[str, ...] = ("03:00",)  # times of day, UTC
     full_seconds: float = 7 * _DAY
-    adaptive: bool = False  # without incremental backups, one is taken only when it pays
-    names_adaptive: bool = field(default=False, compare=False)  # haop.toml has that key
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
     keep_weekly: int = 0  # backups beyond `keep_seconds`
@@ -81,14 +79,13 @@ class Archive(Sidecar):
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
+        table.flag("adaptive", default=True)  # Stored files have this key, and every schedule is adaptive.
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
             second_host=table.matching("second_host", _HOST, "the name of a host"),
             times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),
-            adaptive=table.flag("adaptive", default=False),
-            names_adaptive="adaptive" in table.values,
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
             keep_weekly=table.integer("keep_weekly", at_least=0, default=0),
@@ -136,7 +133,7 @@ class Archive(Sidecar):
     @property
     def skipped_seconds(self) -> float:
         """For how long after a backup the schedule may leave out its times."""
-        return self.full_seconds if self.adaptive and self.times else 0
+        return self.full_seconds if self.times else 0
 
     @property
     def undeletable_seconds(self) -> float | None:
@@ -182,7 +179,6 @@ class Archive(Sidecar):
                 "HAOP_PORTS": " ".join(str(endpoint.port) for endpoint in context.endpoints),
                 "HAOP_TIMES": " ".join(self.times),
                 "HAOP_FULL": f"{self.full_seconds:.0f}",
-                **({"HAOP_ADAPTIVE": "yes"} if self.adaptive else {}),
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
                 **({"HAOP_KEEP_WEEKLY": str(self.keep_weekly)} if self.keep_weekly else {}),
                 **({"HAOP_KEEP_MONTHLY": str(self.keep_monthly)} if self.keep_monthly else {}),

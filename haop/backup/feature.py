@@ -92,12 +92,17 @@ class BackupFeature(Feature):
         discard_staged_data(cluster, progress)
 
     def verify(self, cluster: Cluster, progress: Progress) -> Iterable[Finding]:
-        """Update the recovery file, once the changed address or secrets have opened the offsite store."""
-        if Offsite.name not in cluster.project.spec.sidecars:
+        """Take a full backup after a stored chain; update the recovery file if new secrets open the offsite store."""
+        if Archive.name not in cluster.project.spec.sidecars:
             return ()
+        from haop.backup import commands  # noqa: PLC0415 - see above
+
+        failed = commands.supersede_chain(cluster, progress)
+        if Offsite.name not in cluster.project.spec.sidecars:
+            return failed
         from haop.backup.store import changes  # noqa: PLC0415 - see above
 
-        return changes.verify(cluster, progress)
+        return (*failed, *changes.verify(cluster, progress))
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
@@ -368,7 +373,7 @@ def assess(
             message=f"a restore test found damaged data: {error if error.startswith(unsound) else unsound}{held}",
             hint=Hint(
                 ("find and repair the damaged node: haop check --contents" if has_standby else _WITHOUT_STANDBY)
-                + "; then: haop backup --full; haop drill restore",
+                + "; then: haop backup; haop drill restore",
                 "drill",
             ),
         )
@@ -378,7 +383,7 @@ def assess(
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"a backup could not be restored for a test: {found.test_error}{held}",
-            hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
+            hint="see what is damaged: haop backup verify; take a new one: haop backup",
         )
     if has_primary and found.current and abs(now - found.current) > _MAX_ARCHIVE_DELAY:
         period = f"for {elapsed(found.current, now)}" if found.current < now else "since the clock was set back"

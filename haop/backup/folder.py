@@ -154,10 +154,10 @@ def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
     return device(folder) == device(DOCKER_DATA if DOCKER_DATA.is_dir() else project)
 
 
-def estimate_new(repository: str, postgres: int, database_bytes: int, *, has_store: bool) -> space.Estimate:
+def estimate_new(repository: str, database_bytes: int, *, has_store: bool) -> space.Estimate:
     """Estimate the space that a new project's backups take, beside what is free for their folder."""
     archive = Archive(repository=repository, **NEW_BACKUP_KEYS)
-    found = space.estimate(archive, postgres, database_bytes, has_store=has_store)
+    found = space.estimate(archive, database_bytes, has_store=has_store)
     for path in (Path(repository), *Path(repository).parents):
         with suppress(OSError):  # the folder may not exist yet
             return replace(found, free_bytes=shutil.disk_usage(path).free)

@@ -108,4 +108,4 @@ def take_first_backup(cluster: Cluster, progress: Progress) -> None:
         HaopError: the backup service does not run, or the backup failed.
     """
     if not all(commands.health(cluster, each.name).restorable for each in BackupService.all_of(cluster)):
-        commands.take(cluster, progress, full=True, unless_restorable=True)
+        commands.take(cluster, progress, unless_restorable=True)

@@ -1,6 +1,6 @@
 """Point-in-time recovery into a separate data directory, from the best undamaged backup and pre-scanned WAL."""
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -76,6 +76,9 @@ class Recovery:
         self.has_sequences = False
         self.unopened: list[str] = []  # a sentence for each database that the recovered data lack
         self.indexes = index_repair.IndexRepair()
+        # Of a chain that `run` has combined: the tables that differ from an index, and whether all were compared.
+        self.mismatched_tables: list[str] = []
+        self.has_compared_tables = False
         self.disk: StagingDisk | None = None
         self.is_of_this_machine = False  # the backups are those of the cluster that runs here
         self._damaged: set[str] = set()
@@ -159,7 +162,11 @@ class Recovery:
         return bool(found and (found.other_data or found.state is State.ABSENT))
 
     def _choose(self) -> Choice:
+        """Return the first backup that reaches the target, or else the one that gets furthest."""
+        best = None
         for backup in self.route.backups:
+            if best and not (best.open_ended and backup.start > best.end):
+                continue
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
             # That script would keep stale visibility maps, which do not matter to a test.
@@ -168,16 +175,19 @@ class Recovery:
                 continue
             earlier = clock_steps.wal_before(self.repository, self.route, backup).segments
             self._fetch(backup, earlier[0] if earlier else (backup.timeline, self.repository.number(backup.start)))
-            found = (
+            stop = (
                 self._find_stop_before(backup, self._before.lsn)
                 if self._before
                 else self._find_stop(backup, self.route)
             )
-            if found:
-                self._require_one_point(found)
-                return replace(found, missing=found.missing or self._archive_lag)
-        hint = "see all damage: haop backup verify"
-        raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
+            if stop and best:
+                self._warn(f"backup {best.backup.id} cannot be used: {best.missing or f'its WAL ends at {best.end}'}")
+            best = stop or best
+        if not best:
+            hint = "see all damage: haop backup verify"
+            raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
+        self._require_one_point(best)
+        return replace(best, missing=best.missing or self._archive_lag)
 
     def _require_one_point(self, found: Choice) -> None:
         if self.route.time and self.repository.has_older_script:
@@ -260,6 +270,10 @@ class Recovery:
                 say(rest)
             elif kind in {"damaged", "uncombinable"} and rest in self.repository.chain(self.choice.backup):
                 unusable.append((rest, kind == "damaged"))
+            elif kind == "mismatch":
+                self.mismatched_tables.append(" in ".join(reversed(_names(rest.split()))))
+            elif kind == "compared":
+                self.has_compared_tables = True
 
         if node:
             RESTORING_NODE.write(self.service.cluster.project, node)
@@ -283,7 +297,7 @@ class Recovery:
         self._damaged.add(backup)
         self._warn(error.message)
         if is_damaged and not self.service.read_only:
-            with suppress(HaopError):  # verify fails and marks the backup, so that no incremental one builds on it
+            with suppress(HaopError):  # verify fails and marks the backup, so that the schedule takes a new one
                 self.service.run("verify", backup)
         self.choice = self._choose()
 
@@ -307,7 +321,7 @@ class Recovery:
             if kind == "disk":
                 self.disk = StagingDisk(*(1024 * int(word) for word in words))
                 continue
-            names = [bytes.fromhex(word[1:]).decode(errors="replace") for word in words]
+            names = _names(words)
             if kind == "unopened":
                 unopened.append(f"the database {names[0]!r} cannot be opened in the restored copy")
             elif kind == "prepared":
@@ -343,6 +357,11 @@ class Recovery:
         """The warnings to print with the summary."""
         missing, reached = self.choice.missing, self.choice.reached
         return [*self.warnings, *([f"{missing}: the restore ends before that ({reached})"] if missing else [])]
+
+
+def _names(words: Iterable[str]) -> list[str]:
+    """Decode the names that `list_problems` in `templates/backup/restore.sh` explains."""
+    return [bytes.fromhex(word[1:]).decode(errors="replace") for word in words]
 
 
 def discard_staged_data(cluster: Cluster, progress: Progress) -> None:

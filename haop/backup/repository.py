@@ -36,6 +36,7 @@ _OFFSITE_SYNCED, _OFFSITE_ERROR, _SECOND_WRITER = "copied", "uncopied", "rival"
 _HEALTH_FLAGS = {  # with the field of `Health`
     "anew": "reinitialised",
     "complete": "complete",
+    "incremental": "ends_with_chain",
     "unreached": "is_cut_off",
     "unneeded": "needs_no_backup",
 }
@@ -126,7 +127,7 @@ def restore_note(before: History, end: Lsn, writer: str) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backup:
-    """A base backup: full, or incremental on its parent."""
+    """A base backup. One with a parent is incremental, and was stored by haop 0.6.0 or older."""
 
     id: str  # the start time, UTC
     parent: str | None
@@ -228,9 +229,10 @@ class Health:
     current: datetime | None = None  # all WAL up to this time is archived
     received: tuple[int, Lsn] | None = None  # the primary's timeline and LSN at `current`
     complete: bool = False  # the archive has caught up with the primary
-    restorable: bool = True  # a backup can be recovered to the present
+    restorable: bool = True  # a full backup can be recovered to the present
     newest: datetime | None = None  # the start of the newest such backup
-    needs_no_backup: bool = False  # an adaptive schedule has had no reason for a newer one
+    needs_no_backup: bool = False  # the schedule has had no reason for a newer one
+    ends_with_chain: bool = False  # the newest usable backup is incremental
     is_cut_off: bool = False  # there are backups, and none is restorable
     gaps: tuple[ArchiveGap, ...] = ()  # the oldest first
     reinitialised: bool = False  # within the last week, although the cluster had an archive before

@@ -61,8 +61,7 @@ class BackupService:
             Refused: backups are not configured, or no service is running.
         """
         if not (found := archives(cluster.project.spec.sidecars)):
-            keys = 'repository = "/mnt/backups/shop" and adaptive = true'
-            hint = Hint(f"add to haop.toml: [backup] with {keys}; then: haop up", "up")
+            hint = Hint('add to haop.toml: [backup] with repository = "/mnt/backups/shop"; then: haop up', "up")
             raise Refused("this cluster has no backups", hint=hint)
         names = [*found]
         if running or len(names) > 1:

@@ -221,8 +221,8 @@ def checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
     Unless `haop down` succeeds, the guard may start a node during its rewrite. The cluster starts in any case.
     """
     steps = " && ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
-    # An incremental backup would take the unchanged pages, without checksums, from an earlier one.
-    backup = "; haop backup --full" if "backup" in spec.sidecars else ""
+    # A restore of an earlier backup would have no checksums.
+    backup = "; haop backup" if "backup" in spec.sidecars else ""
     return Hint(f"to enable them, with an outage: haop down && {steps}; haop up", "up") + backup
 
 

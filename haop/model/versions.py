@@ -62,8 +62,6 @@ class Version:
     builtin_locale: bool = False  # it sorts the same on every machine, with any C library
     checkpointer_view: bool = False  # pg_stat_checkpointer; before, pg_stat_bgwriter counts checkpoints
     failover_slots: bool = False  # standbys can synchronise logical slots
-    incremental_backups: bool = False
-    first_minor_with_whole_maps: int = 0  # before it, incremental backups miss changes of the visibility maps
     keeps_subscriptions: bool = False  # pg_upgrade from this version keeps their state
     login_triggers: bool = False  # and the setting event_triggers, which turns them off
     transaction_timeout: bool = False
@@ -92,8 +90,6 @@ _17 = replace(
     builtin_locale=True,
     checkpointer_view=True,
     failover_slots=True,
-    incremental_backups=True,
-    first_minor_with_whole_maps=11,
     keeps_subscriptions=True,
     login_triggers=True,
     transaction_timeout=True,
@@ -104,7 +100,6 @@ _18 = replace(
     major=18,
     control_version=1800,
     wal_magic=0xD118,
-    first_minor_with_whole_maps=6,
     combines_by_links=True,
     reports_search_path=True,
     volume_above_data=True,
@@ -123,7 +118,6 @@ _19 = replace(
     control_version=1905,
     min_recovery_offset=144,
     wal_magic=0xD122,
-    first_minor_with_whole_maps=0,
     max_locks_per_transaction=128,
     changes=(TEXT_SEARCH, _TRIGRAMS, _PHONETIC, replace(_UNICODE, characters=r"\u0295\ua7d3\ua7d5")),
 )

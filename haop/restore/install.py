@@ -65,6 +65,7 @@ def report_remarks(recovery: Recovery, checks: Preflight, operator: Operator, *,
     for remark in recovery.remarks:
         if remark not in shown:
             operator.warn(remark)
+    checks.check_backup(recovery)
     if recovery.choice.missing:
         checks.note(f"the restore ends before its target, as accepted: {recovery.choice.reached}")
     for remark in recovery.unopened:

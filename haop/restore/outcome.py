@@ -28,6 +28,7 @@ class Check(StrEnum):
     """A check of the preflight."""
 
     ROOM = "room"
+    CHAIN = "chain"
     PUBLICATIONS = "publications"
     ARCHITECTURE = "architecture"
     COLLATIONS = "collations"

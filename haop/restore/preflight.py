@@ -15,7 +15,7 @@ from haop.core.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.text import one_line
-from haop.restore.checks import deployment, indexes, overwrite, publications, room, snapshot
+from haop.restore.checks import chain, deployment, indexes, overwrite, publications, room, snapshot
 from haop.restore.outcome import Check, Danger, Kind, Remark, RestoreOutcome, Verdict
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
@@ -39,6 +39,7 @@ REQUIRED: Mapping[Kind, frozenset[Check]] = {
 }
 _SUBJECTS = {
     Check.ROOM: "whether the disks have room",
+    Check.CHAIN: "whether the backup is a full one",
     Check.PUBLICATIONS: "whether the restore affects a logical subscriber",
     Check.ARCHITECTURE: "whether the indexes fit this machine's architecture",
     Check.COLLATIONS: "whether the indexes fit this machine's collations",
@@ -83,6 +84,7 @@ class Preflight:
     def check_plan(self, cluster: Cluster, recovery: Recovery, node: str) -> None:
         """Check the planned recovery of a whole cluster, whose data go to `node` of `cluster`."""
         self._node = node
+        self.check_backup(recovery)
         if not self._is_former_spelling:  # there the recovery's own refusal keeps its exit code
             self.run(Check.ROOM, lambda: room.for_recovery(cluster, node, recovery))
         if self.kind is Kind.CLUSTER:
@@ -92,6 +94,10 @@ class Preflight:
             uploads = snapshot.of_uploads(cluster, recovery, self.kind, is_former_spelling=self._is_former_spelling)
             self.run(Check.SNAPSHOT, lambda: uploads)
 
+    def check_backup(self, recovery: Recovery) -> None:
+        """Check the kind of backup that a recovery starts from. After its run, that includes the recovered tables."""
+        self.run(Check.CHAIN, lambda: chain.of_recovery(recovery))
+
     def check_recovered(self, recovery: Recovery) -> None:
         """Check the data that `Recovery.stage` has recovered and repaired, before they are installed.
 
@@ -99,6 +105,7 @@ class Preflight:
             Refused: there is no room, or the operator does not want these data; they are deleted.
         """
         try:
+            self.check_backup(recovery)
             self.run(Check.ROOM, lambda: room.for_clones(recovery, is_copy=self.kind is Kind.COPY))
             self.run(Check.ARCHITECTURE, lambda: indexes.of_architecture(recovery.indexes))
             self.run(Check.COLLATIONS, lambda: indexes.of_collations(recovery.indexes))

@@ -1,11 +1,11 @@
 # --- Gaps in the archive. The file "gaps" has a line for each: when it was found (Unix time), the newest backup before it, the
 # number of the first segment after it, and the last commit that this backup reaches (UTC), or "-" if that is not known.
 
-# Records a gap between the newest usable backup and the present, whatever has caused it.
+# Records a gap between the newest usable full backup and the present, whatever has caused it.
 record_gap() {
     if [ "$(newest_restorable)" ]; then return; fi
     read -r id _ _ start _ <<NEWEST || true
-$(list_backups | grep ' yes$' | tail -n 1)
+$(list_backups | grep '^[^ ]* - .* yes$' | tail -n 1)
 NEWEST
     segment_size
     runs=$(continuous_runs)

@@ -19,11 +19,11 @@ backup_chain() {  # ID: the backup and its parents, the oldest first, each with 
         END { printf "%s", chain[wanted] }'
 }
 
-restorable_backups() {  # the IDs of those that can be recovered to the present
+restorable_backups() {  # the IDs of the full backups that can be recovered to the present
     segment_size
     begin=$(continuous_runs | awk 'END { print $1 }')
-    list_backups | while read -r name _ _ start _ _ _ _ usable; do
-        if [ "$usable" = yes ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
+    list_backups | while read -r name parent _ start _ _ _ _ usable; do
+        if [ "$usable $parent" = 'yes -' ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
     done
 }
 
@@ -34,5 +34,7 @@ newest_restorable() {  # nothing if there is none; a backup that is dated in the
         $1 <= now && $1 > newest { newest = $1 }
         END { if (NR) print newest ? newest : last }'
 }
+
+newest_is_incremental() { list_backups | awk '$9 == "yes" { is_chain = $2 != "-" } END { exit !is_chain }'; }
 
 is_in_future() { awk -v id="$1" -v now="$(timestamp_ago 0)" 'BEGIN { exit !(id > now) }'; }  # ID

@@ -71,7 +71,7 @@ report_lost() {  # a path, the backup that needs it
     request_full_backup "$2"
 }
 
-request_full_backup() {  # an ID: backup.sh then builds no incremental backup on that one, and takes a full one
+request_full_backup() {  # an ID: backup.sh then takes a backup, if that one is the newest
     echo "$1" >>"$state/unmendable"
     write_status unmendable "$(cat "$state/unmendable")" || true
 }

@@ -44,7 +44,7 @@ prune_unattended() {  # HAOP_KEEP; only warnings reach the service's log
 keep_for_schedule() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
     usual=0
-    if is_adaptive; then usual=$((HAOP_FULL + 86400)); fi
+    if [ "$HAOP_TIMES" ]; then usual=$((HAOP_FULL + 86400)); fi
     list_backups | while read -r name _ _ _ _ _ ended _; do
         if [ -f "$backups/$name.checks" ]; then echo "$ended"; cat "$backups/$name.checks"; else echo "$ended $usual"; fi
     done | sort -rn | awk -v now="$(date +%s)" -v keep="$HAOP_KEEP" -v most=172800 '

@@ -21,7 +21,7 @@ print_readme() {  # the repository's folder, its major version
   former/NUMBER/    what an upgrade to another major version has set aside: a folder like this one, with its own README.txt
 
 Run these commands as the user who is to run the server, in an empty folder, with PostgreSQL's programs in PATH. Before, set R
-to the path of this folder, and IDS to a backup; if it has a parent, to all of its chain, the oldest first.
+to the path of this folder, and IDS to a backup without a parent.
 
     for id in $IDS; do
         mkdir -m 700 "$id"
@@ -48,9 +48,8 @@ To stop before the last transaction, add a line such as recovery_target_time = '
 Then start the server: postgres -D data. Its log says up to which transaction it has come: PostgreSQL takes damaged WAL for its
 end. "cannot open" there is no error. If it misses a folder, the program that copied R has left out empty ones: create it.
 
-Before PostgreSQL 17.11 and 18.6, a chain has stale visibility maps, with which queries return deleted rows. So the commands delete
-the maps (*_vm); to get new ones, run VACUUM in each database. If pg_combinebackup refuses a chain, or the server then stops
-at "invalid pages", set IDS to the chain's full backup alone.
+A backup with a parent can have wrong rows. Use one only if the WAL after its full backup is gone: set IDS to all of its chain,
+the oldest first. Then run pg_amcheck --all --install-missing --heapallindexed, and VACUUM in each database.
 
 The roles have the passwords that they had then: POSTGRES_PASSWORD and DATABASE_PASSWORD in .env, if these were not changed.
 

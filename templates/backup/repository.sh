@@ -160,6 +160,7 @@ health() {
     restorable=$(newest_restorable)
     echo "restorable $restorable"
     if [ "$restorable" ] && is_backup_unneeded "$restorable"; then echo 'unneeded yes'; fi
+    if newest_is_incremental; then echo 'incremental yes'; fi
     if [ -z "$restorable" ] && [ "$(list_backups)" ]; then echo 'unreached yes'; fi
     print_labelled gap "$repository/gaps"
     if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi

@@ -26,8 +26,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
 #   drill                   the same, with a list of its tables, and without pauses: its caller has a low priority
 #
-# To standard error it prints the line "damaged ID" if a backup differs from its manifest, and "uncombinable ID" if
-# that backup cannot be used with its parents.
+# To standard error it prints the line "damaged ID" if a backup differs from its manifest, and the lines of chain.sh.
 recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest number of a timeline, purpose
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
@@ -39,17 +38,17 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     if type flock >/dev/null 2>&1; then flock -s 7; fi
     require_unpacker
     kill_leftover_server
-    # A standby goes on with WAL that may refer to the maps, so it cannot do without them.
-    if [ "$purpose" = standby ] && may_have_stale_maps; then refuse_chain 'cannot start a standby: its visibility maps may be stale'; fi
+    if [ "$purpose" = standby ] && is_incremental; then refuse_chain 'is incremental, so its tables may have wrong rows'; fi
     assemble
     progress 'replay WAL'
     replay
-    if may_have_stale_maps; then delete_maps; fi
+    if is_incremental; then delete_maps; fi
     if [ "$purpose" = standby ]; then
         mv "$folder/recovery.signal" "$folder/standby.signal"
     else
         progress 'the copy accepts connections'
         find_superuser
+        if is_incremental; then compare_with_indexes; fi
         "$@"
         if [ "$purpose" = table ]; then return; fi  # `clean_up_restore` ends the server without a checkpoint
         stop_server
@@ -133,37 +132,6 @@ FULL
     chmod 0700 "$folder"
     for part in commit_ts dynshmem logical/mappings logical/snapshots notify replslot serial snapshots stat stat_tmp \
         subtrans tblspc twophase wal/archive_status; do mkdir -p "$folder/pg_$part"; done
-}
-
-combine() {  # the folders of a chain, the oldest first
-    if [ "$combines_by_links" ]; then set -- --link "$@"; fi
-    "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
-    if wait_throttled; then return; fi
-    # pg_combinebackup has deleted its output, so the disk has room again.
-    if grep -qE 'No space left|quota exceeded|wrote [0-9]+ of' "$private/log"; then refuse "the disk of $folder is full: free some space"; fi
-    refuse_chain "cannot be combined with its parents: $(error_of "$(cat "$private/log")")"
-}
-
-refuse_chain() {  # the end of a sentence about the backup
-    echo "uncombinable $id" >&2
-    refuse "backup $id $1"
-}
-
-# Whether an incremental backup of the chain lacks the label of has_whole_maps. backup_label is the first file of an archive.
-may_have_stale_maps() {
-    for part in $(backup_chain "$id" | sed '1d; s/ .*//'); do
-        archive=$(stored_path "$backups/$part/base.tar") || return 0
-        if ! unpack "$archive" 2>/dev/null | head -c 2048 | grep -aq '^LABEL: .* whole-maps'; then return 0; fi
-    done
-    return 1
-}
-
-# A stale visibility map lets index-only scans return deleted rows. PostgreSQL works without maps, and VACUUM makes new ones.
-# They stay until the end of the replay, which needs their pages if full_page_writes was off.
-delete_maps() {
-    stop_server
-    find "$folder/base" "$folder/global" "$folder/pg_tblspc" -type f '(' -name '*_vm' -o -name '*_vm.*' ')' -exec rm {} +
-    start_server
 }
 
 extract() {  # ID, destination, in which unpack_early may have left the files

@@ -1,24 +1,18 @@
-# --- The schedule. At each of HAOP_TIMES the service takes a backup, prunes, and tests a restore if that is due. An adaptive
-# schedule takes the backup only if it pays, and otherwise makes the checks that the backup would have made.
+# --- The schedule. At each of HAOP_TIMES the service takes a backup if that pays, and otherwise makes the checks that the backup
+# would have made. Then it prunes, and tests a restore if that is due.
 
-# Prints what is due: full, changes, or check. A backup is due if there is none to restore, or a time has passed since the last.
+# Prints what is due: full, check, or nothing.
 due_backup() {  # the result of newest_restorable, if that is known
     if [ -z "$HAOP_TIMES" ]; then return; fi
     newest=${1-$(newest_restorable)}
-    if [ -z "$newest" ] || is_in_future "$newest"; then echo full; return; fi
+    if [ -z "$newest" ] || is_in_future "$newest" || newest_is_incremental; then echo full; return; fi
     present=$(date +%s)
     passed=$(last_scheduled_time "$present") age=$((passed - $(time_of "$newest")))
     if [ "$age" -le 0 ]; then return; fi
-    if is_adaptive; then
-        # After a failed restore test, the next one needs a new backup.
-        if backup_pays "$newest" "$passed" || { [ "$age" -ge "$almost_a_day" ] && tests_fail; }; then echo full; return; fi
-        if is_recent "$repository/scheduled" "$(((present - passed) / 60 + 1))"; then return; fi
-        if [ "$age" -ge "$almost_a_day" ] && [ "$unmanaged" ] && has_other_settings "$newest"; then echo full; else echo check; fi
-        return
-    fi
-    list_backups | awk -v since="$(timestamp_ago "$((HAOP_FULL - 3600))")" -v now="$(timestamp_ago 0)" '
-        $2 == "-" && $9 == "yes" && $1 > since && $1 <= now { recent = 1 }
-        END { print recent ? "changes" : "full" }'
+    # After a failed restore test, the next one needs a new backup.
+    if backup_pays "$newest" "$passed" || { [ "$age" -ge "$almost_a_day" ] && tests_fail; }; then echo full; return; fi
+    if is_recent "$repository/scheduled" "$(((present - passed) / 60 + 1))"; then return; fi
+    if [ "$age" -ge "$almost_a_day" ] && [ "$unmanaged" ] && has_other_settings "$newest"; then echo full; else echo check; fi
 }
 
 almost_a_day=82800  # a backup may begin up to an hour after its time
@@ -34,13 +28,7 @@ last_scheduled_time() {  # Unix time: prints the last of HAOP_TIMES until then, 
 
 time_of() { date -u -d "$(echo "$1" | sed -E 's/(....)(..)(..)T(..)(..)(..)Z/\1-\2-\3 \4:\5:\6/')" +%s; }  # ID
 
-# An incremental backup always pays. The owner of a protected container may have turned them off.
-is_adaptive() {
-    [ "${HAOP_ADAPTIVE:-}" ] && [ "$HAOP_TIMES" ] &&
-        { [ -z "$incremental_backups" ] || { [ "$unmanaged" ] && [ "$(query_primary 'SHOW summarize_wal' 2>/dev/null)" = off ]; }; }
-}
-
-# Whether a full backup pays at a time of the schedule: the last one is HAOP_FULL old; or it is a day old, and its WAL takes
+# Whether a backup pays at a time of the schedule: the last one is HAOP_FULL old; or it is a day old, and its WAL takes
 # longer to replay than it takes to restore. To unpack, check and replay a byte of WAL takes about three times the processor
 # time of a backup's byte: somewhat more for changed rows, somewhat less for images of pages.
 backup_pays() {  # the newest backup, that time
@@ -48,24 +36,23 @@ backup_pays() {  # the newest backup, that time
     if [ "$backup_age" -ge "$((HAOP_FULL - 3600))" ]; then return; fi
     if [ "$backup_age" -lt "$almost_a_day" ]; then return 1; fi
     segment_size
-    read -r _ _ _ _ backup_end _ <"$backups/$1.info"
+    read -r _ _ _ _ backup_end backup_kib _ <"$backups/$1.info"
     # WAL that comes later than the scheduled hour waits for the next time, so that no backup begins at the busiest moment.
     # Each check since the backup may have ended a segment that was almost empty.
-    { backup_chain "$1"; find "$wal" -maxdepth 1 -name '????????????????????????*' ! -name '*.partial*' -exec stat -c 'wal %Y %n' {} + 2>/dev/null || true; } |
+    { find "$wal" -maxdepth 1 -name '????????????????????????*' ! -name '*.partial*' -exec stat -c '%Y %n' {} + 2>/dev/null || true; } |
         awk -v last="$(segment_name 0 "$(position "$backup_end")")" -v until="$(($2 + 3600))" -v now="$(date +%s)" -v size="$size" \
-            -v checks="$(((backup_age + 3600) / 86400))" -v times="$HAOP_TIMES" '
-            $1 != "wal" { bytes += $2 * 1024; next }
+            -v checks="$(((backup_age + 3600) / 86400))" -v times="$HAOP_TIMES" -v kib="$backup_kib" '
             { name = $0; sub(/.*\//, "", name); name = substr(name, 9, 16) }
-            name "" > substr(last, 9, 16) && ($2 <= until + 0 || $2 > now + 600) && !seen[name]++ { count++ }
-            END { exit !(3 * (count - checks * split(times, each, " ")) * size > bytes) }'
+            name "" > substr(last, 9, 16) && ($1 <= until + 0 || $1 > now + 600) && !seen[name]++ { count++ }
+            END { exit !(3 * (count - checks * split(times, each, " ")) * size > kib * 1024) }'
 }
 
 # Whether the schedule has made its check in the last 26 hours, and has had no reason for a newer backup. Both get two hours,
 # also after the service's start, which writes the passfile.
 is_backup_unneeded() {  # the newest backup; nobody asks about one of the last day, and the answer may cost a session
-    [ "${HAOP_ADAPTIVE:-}" ] && present=$(date +%s) && [ "$((present - $(time_of "$1")))" -gt 86400 ] &&
+    [ "$HAOP_TIMES" ] && present=$(date +%s) && [ "$((present - $(time_of "$1")))" -gt 86400 ] &&
         { is_recent "$repository/scheduled" 1560 || is_recent "$HAOP_SECRETS/passfile" 120; } &&
-        is_adaptive && ! backup_pays "$1" "$(last_scheduled_time "$((present - 7200))")"
+        ! backup_pays "$1" "$(last_scheduled_time "$((present - 7200))")"
 }
 
 settings_digest() {  # prints a text that changes with the settings, and with the rules for logins
@@ -102,7 +89,7 @@ run_schedule() {
         take_scheduled "$HAOP_SECRETS/replaced"
     elif settings_need_backup "$restorable"; then
         log_line LOG 'the newest backup lacks the present settings'
-        kind=changes
+        kind=full
         take_scheduled "$HAOP_SECRETS/settings"
     elif ! { tests_fail && disk_is_low && [ "$(held_backup)" ]; }; then
         return 0
@@ -111,7 +98,7 @@ run_schedule() {
 }
 
 take_scheduled() {  # the file that gets the time of a success
-    if [ "$kind" = check ]; then log_line LOG 'no backup is needed yet: check the server'; else log_line LOG "take a scheduled backup ($kind)"; fi
+    if [ "$kind" = check ]; then log_line LOG 'no backup is needed yet: check the server'; else log_line LOG 'take a scheduled backup'; fi
     if output=$(HAOP_LOCKED=yes nice -n 10 sh "$0" take "$kind" 2>&1); then
         if [ "$kind" != check ]; then log_line LOG "took backup $(printf '%s\n' "$output" | grep -v '^[.]$' | tail -n 1 | cut -d ' ' -f 1)"; fi
         touch "$1" || true

@@ -1,6 +1,6 @@
 # --- Base backups. A folder for each, with a compressed tar archive, its manifest, and the checksums of both; next to it
 # ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history). For the user's own server
-# also ID.settings, a digest of its settings and its rules for logins. With HAOP_ADAPTIVE also ID.checks: the Unix time of each
+# also ID.settings, a digest of its settings and its rules for logins. ID.checks has the Unix time of each
 # later check that has stood in for a backup.
 
 copier=copy_server  # see base_backup
@@ -20,7 +20,7 @@ take() {  # prints the new backup's line of list_backups
         digest=$(settings_digest)
     fi
     identify_primary
-    if [ "${1:-}" = first ] && [ "$(newest_restorable)" ]; then  # the schedule has taken it meanwhile
+    if [ "${1:-}" = first ] && [ "$(newest_restorable)" ] && ! newest_is_incremental; then  # the schedule has taken it meanwhile
         list_backups | grep "^$(newest_restorable) "
         return
     fi
@@ -39,14 +39,8 @@ take() {  # prints the new backup's line of list_backups
         check_without_backup
         return
     fi
-    parent=$(newest_restorable)
-    # An incremental backup reads only changed blocks, so it is taken from the primary. A standby would first have to wait for a checkpoint.
-    if [ "${1:-}" = full ] || ! can_be_parent "$parent" || ! incremental_backup; then
-        label=$id
-        # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
-        if [ "$parent" ]; then base_backup "$(preferred_source)"; else base_backup read-write; fi
-        parent=-
-    fi
+    # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
+    if [ "$(newest_restorable)" ]; then base_backup "$(preferred_source)"; else base_backup read-write; fi
     ended=$(now)
     format=$(manifest_field PostgreSQL-Backup-Manifest-Version)
     if [ "$format" != "$manifest_version" ]; then
@@ -59,10 +53,10 @@ take() {  # prints the new backup's line of list_backups
     is_continuous_from "$start" || is_continuous_from "$start" || refuse "$gap_in_backup"  # see newest_restorable
     record_names || true  # not earlier: a list needs all later WAL, and that before the first backup is pruned
     sync "$new"/* "$new"
-    echo "$id $parent $timeline $start $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
+    echo "$id - $timeline $start $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
         write_file "$backups/$id.info"
     if [ "$unmanaged" ]; then echo "$digest" | write_file "$backups/$id.settings"; fi
-    if [ "${HAOP_ADAPTIVE:-}" ]; then write_file "$backups/$id.checks" </dev/null; fi
+    write_file "$backups/$id.checks" </dev/null
     mv "$new" "$backups/$id"
     sync "$backups"
     rm -f "$repository/failed"
@@ -95,30 +89,6 @@ preferred_source() {  # without full_page_writes, a standby refuses a backup
     if [ "$(query_primary 'SHOW full_page_writes')" != off ]; then echo prefer-standby; else echo read-write; fi
 }
 
-# A chain ends where pg_combinebackup refuses it, at a backup that cannot be used, and at a restore, which changes files without WAL.
-can_be_parent() {  # ID
-    [ "$incremental_backups" ] && [ "$1" ] && ! is_in_future "$1" && ! grep -qs 'cannot be combined' "$repository/untried" || return 1
-    read -r last _ parent_timeline _ <<LAST
-$(list_backups | tail -n 1)
-LAST
-    [ "$last" = "$1" ] && ! store_needs_full_backup || return 1
-    ! printf '%s\n' "$history" | awk -v first="$parent_timeline" '$1 >= first + 0' | grep -q 'haop restore '
-}
-
-incremental_backup() {
-    label=$id
-    if has_whole_maps; then label="$id whole-maps"; fi
-    base_backup read-write --incremental "$backups/$parent/backup_manifest"
-}
-
-# Older minor versions do not name the visibility map's blocks in the WAL, so an incremental backup misses their changes. The
-# version that wrote the WAL since the parent is known only if one run of this server has written all of it.
-has_whole_maps() {
-    if [ "$whole_maps_from" = "${major}0000" ]; then return; fi
-    [ "$parent_timeline" = "$timeline" ] && [ "$(query_primary "SELECT current_setting('server_version_num')::int >= $whole_maps_from
-        AND pg_postmaster_start_time() < '$parent'")" = t ]
-}
-
 manifest_field() {  # name; the manifest has one WAL range for each timeline, the newest first
     sed -n "s/.*\"$1\": \"\{0,1\}\([^\", }]*\).*/\1/p" "$new/backup_manifest"
 }
@@ -140,7 +110,7 @@ base_backup() {  # target_session_attrs, further options
 copy_server() {  # target_session_attrs, further options
     from=$1
     shift
-    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$label arch=$(uname -m)${unmanaged:+ unmanaged}" --no-sync "$@"
+    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$id arch=$(uname -m)${unmanaged:+ unmanaged}" --no-sync "$@"
     rm -rf "$new"
     # The server spends less on compressing the data than on encrypting them for TLS, and with a worker it keeps
     # reading meanwhile. Not every build has zstd.

@@ -61,8 +61,8 @@ is_time_to_try() {  # in the night, when the schedule has just taken a backup, o
 
 # A test finds only the damage that its backup has. So a new backup does not wait for HAOP_TRY after the test of an old one.
 has_tried_old_data() {
-    [ "${HAOP_ADAPTIVE:-}" ] && awk -v newest="$(newest_restorable)" -v since="$(timestamp_ago "$((HAOP_TRY - 3600))")" '
-        { is_old = $1 != newest && $1 <= since } END { exit !is_old }' "$repository/tried" && is_adaptive
+    awk -v newest="$(newest_restorable)" -v since="$(timestamp_ago "$((HAOP_TRY - 3600))")" '
+        { is_old = $1 != newest && $1 <= since } END { exit !is_old }' "$repository/tried"
 }
 
 # Reads the WAL from the start of the backup "id" on, and fails at a damaged segment, which it records. Sets runs, and found (see scan).

@@ -128,9 +128,9 @@ def await_archived(cluster: Cluster) -> None:
         )
 
 
-def take_backup(cluster: Cluster, *, full: bool = False) -> str:
+def take_backup(cluster: Cluster) -> str:
     """Take a backup and return its ID."""
-    return backup.take(cluster, Quiet(), full=full).id
+    return backup.take(cluster, Quiet()).id
 
 
 def restored_rows(cluster: Cluster, target: Target) -> set[int]:

@@ -21,9 +21,9 @@ HOUR = 1 / 24
 
 
 class Adaptive(Backups):
-    """A database of 20 segments' size without incremental backups, whose scheduled time was some hours ago."""
+    """A database of 20 segments' size, whose scheduled time was some hours ago."""
 
-    def __init__(self, folder, hours_ago=0.1, keys="adaptive = true"):
+    def __init__(self, folder, hours_ago=0.1, keys=""):
         self._shift = hours_ago * HOUR
         at = datetime.now(UTC) - timedelta(hours=hours_ago)
         super().__init__(folder, f'times = ["{at:%H:%M}"]\n{keys}')
@@ -44,7 +44,7 @@ class Adaptive(Backups):
             os.utime(path, (time.time() - self._shift * DAY - 120,) * 2)
 
     def run(self, command):
-        return super().run(f"incremental_backups= HAOP_SECRETS={self.home.parent}; {command}")
+        return super().run(f"HAOP_SECRETS={self.home.parent}; {command}")
 
     def codes(self):
         health = replace(parse_health(self.run("health")), free_share=None)
@@ -70,19 +70,22 @@ def test_wal_of_the_working_day_waits_for_the_night(folder):
     assert (backups.run("due_backup"), backups.codes()) == ([], [])
 
 
-@pytest.mark.parametrize(("keys", "before"), [("", ""), ("adaptive = true", "incremental_backups=yes;")])
-def test_existing_project_and_incremental_backups_keep_the_daily_schedule(folder, keys, before):
+@pytest.mark.parametrize(
+    ("keys", "due"), [("adaptive = false", "check"), ("adaptive = true", "check"), ('full_every = "1d"', "full")]
+)
+def test_only_full_every_asks_for_daily_backups(folder, keys, due):
     backups = Adaptive(folder, hours_ago=3, keys=keys)
-    backups.add(2)
-    assert backups.run(f"{before} due_backup") == ["changes"]
-    assert "unneeded yes" not in backups.run(f"{before} health")
-
-
-def test_protected_container_without_wal_summaries_is_adaptive(folder):
-    backups = Adaptive(folder)
     backups.add(1)
-    server = "incremental_backups=yes unmanaged=yes; query_primary() { echo off; }; has_other_settings() { false; }"
-    assert backups.run(f"{server}; due_backup") == ["check"]
+    assert backups.run("due_backup") == [due]
+
+
+def test_backup_is_due_at_once_after_an_incremental_one(folder):
+    backups = Adaptive(folder)
+    full, incremental = backups.add(1), backups.add(0)
+    assert backups.run("due_backup") == []
+    info = backups.home / "backups" / f"{incremental}.info"
+    info.write_text(info.read_text().replace(" - ", f" {full} "))
+    assert backups.run("due_backup; newest_restorable") == ["full", full]
 
 
 @pytest.mark.parametrize(
@@ -158,15 +161,15 @@ def test_jump_of_the_clock_within_full_every_expires_two_days_at_most(folder, ch
     assert int(*backups.run("keep_for_schedule")) / DAY == pytest.approx(10 + extra_days, abs=0.01)
 
 
-@pytest.mark.parametrize(("adaptive", "keep", "days"), [(False, 30, 15), (True, 30, 22), (True, 10, 10)])
-def test_store_keeps_the_backup_before_half_of_keep(adaptive, keep, days):
-    assert Archive(repository="/b", adaptive=adaptive, keep_seconds=keep * DAY).undeletable_seconds == days * DAY
+@pytest.mark.parametrize(("times", "keep", "days"), [((), 30, 15), (("03:00",), 30, 22), (("03:00",), 10, 10)])
+def test_store_keeps_the_backup_before_half_of_keep(times, keep, days):
+    assert Archive(repository="/b", times=times, keep_seconds=keep * DAY).undeletable_seconds == days * DAY
 
 
 @pytest.mark.parametrize("step", [1, 7])
 def test_estimate_counts_the_backups_that_pruning_leaves(folder, step):
     calendar = Calendar(folder, "keep_weekly = 4\nkeep_monthly = 3")
     calendar.add(*days_from("2024-01-01", 92)[::step])
-    archive = replace(calendar.cluster.project.spec.sidecars["backup"], adaptive=step > 1)
-    estimate = space.kept(archive, 91, has_incremental_backups=False)
+    archive = replace(calendar.cluster.project.spec.sidecars["backup"], full_seconds=step * DAY)
+    estimate = space.kept(archive, 91)
     assert estimate.full_backups == pytest.approx(len(calendar.prune()), abs=1)

@@ -163,7 +163,7 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
         lambda: {*repository(shop).glob("abandoned/*")} - before, deadline=60, waiting_for="the lost WAL to be kept"
     )
     assert any((400).to_bytes(4, "little") in decompressed(file) for file in kept.iterdir())
-    take_backup(shop, full=True)
+    take_backup(shop)
     assert restored_rows(shop, Target()) == rows(shop)
     assert 400 not in rows(shop)
 
@@ -174,7 +174,7 @@ def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster)
         up(other, Quiet())
         wait_until(lambda: "has the backups of another cluster" in log(other), deadline=30, waiting_for="its refusal")
         with pytest.raises(HaopError):
-            backup.take(other, Quiet(), full=True)
+            backup.take(other, Quiet())
     await_archived(shop)
 
 

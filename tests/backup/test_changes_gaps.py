@@ -70,7 +70,7 @@ def summary(changes):
 
 def test_a_backup_is_followed_by_a_list_of_names(shared):
     """A list from before the first backup is of no use once the WAL between them is pruned."""
-    end = commands.take(shared, Quiet(), full=False).end
+    end = commands.take(shared, Quiet()).end
     _, _, _, checked, _ = (repository(shared) / "names/state").read_text().split()
 
     assert Lsn.parse(checked) >= end

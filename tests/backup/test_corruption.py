@@ -96,35 +96,31 @@ def corrupt_table_file(archive):
     archive.with_name("checksums").write_bytes(sums)
 
 
-def test_restore_falls_back_to_older_backup_if_parent_is_corrupt(shared):
-    parent = take_backup(shared, full=True)
+def test_restore_falls_back_to_an_older_backup_if_the_newest_is_corrupt(shared):
+    newest = take_backup(shared)
     add_row(shared)
-    child = take_backup(shared)
-    home = repository(shared) / "backups"
-    corrupt_table_file(next((home / parent).glob("base.tar.*")))
+    home = repository(shared) / "backups" / newest
+    corrupt_table_file(next(home.glob("base.tar.*")))
     recovery = Recovery.plan_for_running(shared, Target(), Quiet())
-    assert recovery.choice.backup.id == child
+    assert recovery.choice.backup.id == newest
     assert rows_of(recovery) == rows(shared)
-    assert recovery.choice.backup.id < parent
-    assert [warning.partition(":")[0] for warning in recovery.remarks] == [f"backup {parent} is damaged"]
-    for name in (parent, child):
-        shutil.rmtree(home / name)
+    assert recovery.choice.backup.id < newest
+    assert [warning.partition(":")[0] for warning in recovery.remarks] == [f"backup {newest} is damaged"]
+    shutil.rmtree(home)
 
 
 @pytest.mark.parametrize("name", ["base.tar.*", "backup_manifest"])
-def test_verify_finds_corrupt_backup_and_next_incremental_skips_it(shared, haop, name):
-    taken = take_backup(shared, full=True)
+def test_verify_finds_corrupt_backup(shared, haop, name):
+    taken = take_backup(shared)
     home = repository(shared) / "backups" / taken
     corrupt_byte(next(home.glob(name)))
     done = run(haop, shared, "backup", "verify")
     assert (done.code, re.findall(r"(?m)^backup (\w+):", done.err)) == (3, [taken]), done
-    following = take_backup(shared)
-    assert next(each.parent for each in BackupService.of(shared).read().backups if each.id == following) != taken
     shutil.rmtree(home)
 
 
 def test_weekly_restore_and_restore_drill_detect_corrupt_backup(shared):
-    service, taken = BackupService.of(shared), take_backup(shared, full=True)
+    service, taken = BackupService.of(shared), take_backup(shared)
     service.run("try")
     report = DrillRun(shared, find("restore"), Quiet()).run()
     assert report.verdict.result is Result.PASSED, report.verdict
@@ -156,7 +152,7 @@ def zero_remaining_records(path, at):
 
 
 def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop):
-    take_backup(shared, full=True)
+    take_backup(shared)
     add_row(shared)
     before = rows(shared)
     switch_wal(shared)
@@ -179,7 +175,7 @@ def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop)
 
 @pytest.mark.parametrize("zeroed", [False, True], ids=["a-byte", "its-end"])
 def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
-    take_backup(shared, full=True)
+    take_backup(shared)
     add_row(shared)
     before, lsn = rows(shared), Lsn.parse(current_lsn(shared))
     add_row(shared)
@@ -209,7 +205,7 @@ def test_corrupt_partial_wal_segment_is_reported(shared, haop, zeroed):
 
 
 def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
-    take_backup(shared, full=True)
+    take_backup(shared)
     add_row(shared)
     switch_wal(shared)
     add_row(shared)
@@ -227,7 +223,7 @@ def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take_backup(cluster)
-        newest = take_backup(cluster, full=True)
+        newest = take_backup(cluster)
         write(cluster, 11, 20)
         wanted = time_between_commits()
         switch_wal(cluster)
@@ -270,7 +266,7 @@ def test_check_in_place_of_a_backup_finds_a_damaged_page_and_stores_nothing(shar
 
 @pytest.mark.parametrize("part", ["backup", "WAL"])
 def test_check_in_place_of_a_backup_finds_damage_in_what_a_restore_would_need(shared, part):
-    service, name = BackupService.of(shared), take_backup(shared, full=True)
+    service, name = BackupService.of(shared), take_backup(shared)
     switch_wal(shared)
     add_row(shared)
     written = switch_wal(shared)

@@ -38,10 +38,9 @@ def query(shop, statement):
 
 def test_backup_does_not_wait_for_a_failing_archive_command(shop):
     query(shop, INDEX_WITH_FUNCTION)
-    for _ in ("full", "incremental"):
-        taken = take_backup(shop)
-        BackupService.of(shop).run("try")
-        assert (repository(shop) / "tried").read_text().strip() == taken
+    taken = take_backup(shop)
+    BackupService.of(shop).run("try")
+    assert (repository(shop) / "tried").read_text().strip() == taken
     assert query(shop, "SELECT archived_count FROM pg_stat_archiver") == [(0,)]
     query(shop, "DROP TABLE indexed")
 
@@ -49,7 +48,7 @@ def test_backup_does_not_wait_for_a_failing_archive_command(shop):
 def test_check_that_cannot_run_is_no_damage(shop):
     name_of_amcheck = "FUNCTION pg_catalog.bt_index_check(regclass)"
     query(shop, f"CREATE {name_of_amcheck} RETURNS void LANGUAGE sql AS ''")
-    take_backup(shop, full=True)
+    take_backup(shop)
     with pytest.raises(HaopError):
         BackupService.of(shop).run("try")
     query(shop, f"DROP {name_of_amcheck}")
@@ -69,7 +68,7 @@ def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_r
         return [each.id for each in service.read().backups]
 
     query(shop, f"CREATE TABLE pages AS {LARGE_ROWS}")
-    chain = [take_backup(shop, full=True), take_backup(shop)]
+    passed = take_backup(shop)
     service.run("try")
     damage = overwrite(file_of(shop, "pages", toast=True), *VALUE)
     change_files(shop, {"db1": [damage], "db2": [damage]})
@@ -78,18 +77,18 @@ def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_r
         switch_wal(shop)
         query(shop, "CHECKPOINT")
         await_archived(shop)
-        newest = take_backup(shop, full=True)
+        newest = take_backup(shop)
 
     with pytest.raises(HaopError):
         service.run("try")
     assert untested() == [
         (
             f"a restore test found damaged data: backup {newest}: public.pages of shop cannot be read; "
-            f"all WAL since backup {chain[-1]} is held until the disk runs low"
+            f"all WAL since backup {passed} is held until the disk runs low"
         )
     ]
     assert run("drill", "restore", "--yes").code == 3
-    assert pruned() == [*chain, newest]
+    assert pruned() == [passed, newest]
 
     checks = json.loads(run("check", "--contents", "--json").out)["checks"]
     (hint,) = (row["hint"] for row in checks if row["check"] == "contents" and row["hint"])
@@ -98,7 +97,7 @@ def test_last_backup_that_passed_is_kept_and_restores_a_table_that_no_node_can_r
     assert query(shop, f"SELECT count(*), sum(length(v)) FROM {schema}.pages") == [(22, 20 * 500 * 72 + 10)]
 
     query(shop, "DROP TABLE public.pages")
-    repaired = take_backup(shop, full=True)
+    repaired = take_backup(shop)
     assert run("drill", "restore", "--yes").code == 0
     assert [each.id for each in service.read().backups if each.suspect] == [newest]
     assert (untested(), pruned()) == ([], [repaired])

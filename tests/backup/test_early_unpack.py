@@ -31,7 +31,7 @@ def test_early_copy_is_used_only_if_it_is_whole_and_never_left_behind(shop, stor
         return support.sql(shop, support.primary_of(shop), statement, database="shop")
 
     sql(_NOISE)
-    digest, backup = sql(_DIGEST), take_backup(shop, full=True)
+    digest, backup = sql(_DIGEST), take_backup(shop)
     start_offsite(haop, shop)
     write(shop, 11, 20)
     await_archived(shop)

@@ -69,11 +69,11 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     start_offsite(haop, shop)
     early = time_between_commits()
     write(shop, 11, 20)
-    take_backup(shop, full=True)
+    take_backup(shop)
     write(shop, 21, 30)
     assert haop(*where, "restore-point", "good").code == 0
     support.sql(shop, support.primary_of(shop), "DELETE FROM ledger", database="shop")
-    newest = take_backup(shop, full=True)
+    newest = take_backup(shop)
     await_archived(shop)
     sync_offsite(shop)
     lose_all_disks(haop, shop)
@@ -185,7 +185,7 @@ def test_encrypted_store_gives_a_copy_and_a_restore_the_state_before_a_commit(sh
     start_offsite(haop, shop)
     sync_offsite(shop)
     assert_truncated_upload_is_repeated(shop, store)
-    take_backup(shop)  # an incremental backup, so the restores also need its parent
+    take_backup(shop)
     first, last = (str(record_of(shop, f"DELETE FROM ledger WHERE id > {kept}").lsn) for kept in (5, 0))
     await_archived(shop)
     sync_offsite(shop)
@@ -239,7 +239,7 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
     sync_offsite(cluster)
     (first,) = {path.stem for path in (home / "backups").glob("*.info")}
     before = store.contents(store_path(cluster)).keys()
-    take_backup(cluster, full=True)
+    take_backup(cluster)
     sync_offsite(cluster)
     assert store.contents(store_path(cluster)).keys() > before
     assert backup.prune([BackupService.of(cluster)], lambda _: None) == [first]
@@ -249,7 +249,7 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
 
     store.denies_delete = True
     before = store.contents(store_path(cluster)).keys()
-    take_backup(cluster, full=True)
+    take_backup(cluster)
     prune = partial(backup.prune, [BackupService.of(cluster)], lambda _: None)
     wait_until(prune, deadline=30, pause=0.5, waiting_for="the second backup to be older than a second")
     sync_offsite(cluster)
@@ -295,6 +295,6 @@ def test_status_follows_the_store_through_commits_and_a_lost_backup(shop, store,
     assert (found["offsite"]["answer"], found["restorable"]["offsite"]["until"]) == ("no", None)
     assert any(f"backups/{first} is lost" in each["message"] for each in found["findings"])
 
-    assert backup.take(shop, support.Quiet(), full=False).parent is None
+    take_backup(shop)
     sync_offsite(shop)
     assert verdict().answer == "not yet proved"

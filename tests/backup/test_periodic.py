@@ -11,13 +11,13 @@ pytestmark = pytest.mark.quick
 
 def test_only_a_new_project_has_weekly_and_monthly_backups(folder, haop):
     calendar = Calendar(folder, "")
-    assert not {"HAOP_KEEP_WEEKLY", "HAOP_KEEP_MONTHLY", "HAOP_ADAPTIVE"} & {*calendar.environment}
+    assert not {"HAOP_KEEP_WEEKLY", "HAOP_KEEP_MONTHLY"} & {*calendar.environment}
     calendar.add("2024-01-01", "2024-02-01", "2024-03-01")
     assert calendar.prune() == ["2024-02-01", "2024-03-01"]
     assert not (calendar.home / "periodic").exists()
     assert haop("init", "new", "--runtime", "local", "--backup", str(folder / "more")).code == 0
     archive = load_folder(folder / "new").spec.sidecars["backup"]
-    assert (archive.keep_weekly, archive.keep_monthly, archive.adaptive) == (4, 3, True)
+    assert (archive.keep_weekly, archive.keep_monthly) == (4, 3)
 
 
 def test_the_first_full_backup_of_a_period_stays_until_its_turn_ends(folder):

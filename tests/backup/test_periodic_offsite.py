@@ -42,7 +42,7 @@ def test_monthly_backup_outlives_the_machine_and_then_expires(shop, store, haop)
     for number in (11, 12, 13):
         switch_wal(cluster)
         write(cluster, number, number)
-        take_backup(cluster, full=True)
+        take_backup(cluster)
     sync_offsite(cluster)
     assert run("backup", "prune", "--yes").count("Z") == 2
     run("backup", "verify")
@@ -58,7 +58,7 @@ def test_monthly_backup_outlives_the_machine_and_then_expires(shop, store, haop)
     restore_on_empty_disks("--to-name", first)  # from the line of the restored cluster
     assert rows(cluster) == {*range(1, 11)}
 
-    take_backup(cluster, full=True)
+    take_backup(cluster)
     run("backup", "prune", "--yes")
     sync_offsite(cluster)
     size = next(home.glob(f"backups/{first}/base.tar.*")).stat().st_size

@@ -39,7 +39,7 @@ def cluster(request):
 
 @pytest.fixture
 def history(cluster, seed):
-    take_backup(cluster, full=True)
+    take_backup(cluster)
     history = History(cluster, random.Random(seed), seed)
     yield history
     history.disconnect()

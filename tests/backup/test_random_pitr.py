@@ -117,7 +117,7 @@ class History:
         take_backup(self.cluster)
 
     def full(self):
-        take_backup(self.cluster, full=True)
+        take_backup(self.cluster)
 
     def failover(self):
         self.cluster.runtime.kill(support.primary_of(self.cluster))

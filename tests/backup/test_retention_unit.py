@@ -81,8 +81,8 @@ def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
 def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):
     with archived(runtime, more='times = []\nkeep = "0min"\nminimum = 1') as clear:
         root, home = str(clear.project.root), repository(clear)
-        first = take_backup(clear, full=True)
-        take_backup(clear, full=True)
+        first = take_backup(clear)
+        take_backup(clear)
         (abandoned := home / "abandoned" / "old").mkdir(parents=True)
         for path in (abandoned.parent, abandoned):
             os.chown(path, home.stat().st_uid, home.stat().st_gid)

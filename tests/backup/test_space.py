@@ -1,4 +1,4 @@
-"""The estimate of the backups' space in the plans and in `haop doctor`, and their present total."""
+"""The estimate of the backups' space in the plans, and their present total."""
 
 import shutil
 from dataclasses import replace
@@ -23,17 +23,17 @@ pytestmark = pytest.mark.quick
 GB = 2**30
 
 
-@pytest.mark.parametrize(("postgres", "adaptive"), [(16, True), (16, False), (17, True)])
-def test_manual_has_the_estimate_for_ten_gigabytes(postgres, adaptive):
-    archive = Archive(repository="/b", adaptive=adaptive, keep_weekly=4, keep_monthly=3)
-    found = estimate(archive, postgres, 10 * GB, has_store=False)
+@pytest.mark.parametrize("days", [7, 1])
+def test_manual_has_the_estimate_for_ten_gigabytes(days):
+    archive = Archive(repository="/b", full_seconds=days * 86400, keep_weekly=4, keep_monthly=3)
+    found = estimate(archive, 10 * GB, has_store=False)
     row = f"| {found.month_bytes / GB:.0f} GB | {found.year_bytes / GB:.0f} GB |"
     assert row in (Path(__file__).parents[2] / "docs" / "backups.md").read_text()
 
 
 @pytest.mark.parametrize(("free", "period"), [(30, "a month"), (60, "a year"), (70, None)])
 def test_warning_counts_the_copy_of_a_restore_test(folder, free, period):
-    found = replace(estimate_new(str(folder), 16, 10 * GB, has_store=False), free_bytes=free * GB)
+    found = replace(estimate_new(str(folder), 10 * GB, has_store=False), free_bytes=free * GB)
     assert (f"after {period}," in found.shortage) if period else (found.shortage is None)
 
 

@@ -54,7 +54,7 @@ def test_backups_and_wal_segments_are_compressed_with_zstd(shared):
 
 def test_a_kept_backup_keeps_only_its_own_wal(shared, haop):
     service, first = BackupService.of(shared), max(rows(shared))
-    kept, expected = take_backup(shared, full=True), rows(shared)
+    kept, expected = take_backup(shared), rows(shared)
     service.run("keep", kept)
     later = []
     for row in range(first + 1, first + 4):
@@ -64,7 +64,7 @@ def test_a_kept_backup_keeps_only_its_own_wal(shared, haop):
     # A standby's backup starts at its last restartpoint.
     for node in (support.primary_of(shared), support.standby_of(shared)):
         support.sql(shared, node, "CHECKPOINT")
-    take_backup(shared, full=True)
+    take_backup(shared)
     (repository(shared) / "segment_size").write_text("1677")  # truncated; pruning must not trust it
     backup.prune([service], lambda _: None)
     assert [name for name in later[1:] if any(repository(shared).glob(f"wal/{name}*"))] == []

@@ -103,8 +103,8 @@ def prepared_and_committed(cluster, row):
     query(cluster, "COMMIT PREPARED 'two-phase'")
 
 
-def test_repository_readme_restores_an_incremental_chain(shared, folder):
-    ids = [take_backup(shared, full=True), take_backup(shared)]
+def test_repository_readme_restores_a_backup(shared, folder):
+    ids = [take_backup(shared)]
     prepared_and_committed(shared, 300)
     compressed_one = switch_wal(shared)
     write(shared, 301, 301)

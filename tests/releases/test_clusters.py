@@ -149,10 +149,9 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
         if (runtime, commit) == ("local", SIXTH) and load(project).spec.postgres >= 17:
-            old.run(project, "backup")  # incremental, and that release's script would keep its visibility maps
+            old.run(project, "backup")  # It is incremental.
             restored = CURRENT.run(project, "restore", "--table", "ledger", "--latest")
             assert " has 20 rows" in restored.out
-            assert "incremental backups are not used" in restored.out + restored.err
         if (runtime, commit) == ("compose", THIRD):
             assert_lost_folder_is_reported(old, project)
         if runtime == "compose" and commit in {FIRST, THIRD}:

@@ -15,9 +15,17 @@ from tests.releases.versions import CHECKOUT, CURRENT, LAST, RELEASES, released
 def test_every_golden_name_exists_and_every_name_is_golden(folder):
     found = CURRENT.script("names.py", cwd=folder)
     gone = [f"{kind}: {name}" for kind in golden.KINDS for name in sorted(golden.read(kind) - {*found[kind]})]
+    assert golden.read("removed") <= {*gone}
+    gone = [line for line in gone if line not in golden.read("removed")]
     assert not gone, "Users rely on these; bring them back. If one has only moved, teach names.py to find it."
     new = [f"{kind}: {name}" for kind in found for name in sorted({*found[kind]} - golden.read(kind))]
     assert not new, "To make these public for ever: python -m tests.releases.golden"
+
+
+@pytest.mark.quick
+def test_the_changelog_has_every_removed_name():
+    changelog = (CHECKOUT / "CHANGELOG.md").read_text()
+    assert not [line for line in golden.read("removed") if line.partition(": ")[2] not in changelog]
 
 
 @pytest.mark.ci

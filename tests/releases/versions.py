@@ -150,12 +150,12 @@ def baseline_exit_code(project: Path) -> int:
 
 
 @contextmanager
-def project_of(version: Version, runtime: str) -> Iterator[Path]:
+def project_of(version: Version, runtime: str, postgres: int | None = None) -> Iterator[Path]:
     """A project that this version has created, with backups if it supports them; stopped afterwards."""
     with support.folder() as folder:
         # Container names are global to the machine.
         name = "shop-" + re.sub("[^a-z0-9]", "", folder.name.removeprefix("haop-test-"))
-        postgres = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.installed_majors()[0]
+        usual = {"compose": 15, "hosts": support.PATRONI_POSTGRES}.get(runtime) or support.installed_majors()[0]
         port = support.free_ports(2, 11000, 250) if runtime == "hosts" else support.free_ports(2)
         version.run(
             folder,
@@ -163,7 +163,7 @@ def project_of(version: Version, runtime: str) -> Iterator[Path]:
             name,
             "--database=shop",
             f"--runtime={runtime}",
-            f"--postgres={postgres}",
+            f"--postgres={postgres or usual}",
             f"--first-port={port}",
             *(["--engine=patroni"] if runtime == "hosts" else []),
         )

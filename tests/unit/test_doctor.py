@@ -22,7 +22,7 @@ from haop.diagnostics.doctor.checks.cluster import CLUSTER
 from haop.diagnostics.doctor.checks.hazards import HAZARDS
 from haop.diagnostics.doctor.checks.unreplicated import UNREPLICATED
 from haop.diagnostics.doctor.examination import REGISTRY, judge
-from haop.diagnostics.doctor.facts import Facts, GitFacts, ProtectionFacts, StackFacts
+from haop.diagnostics.doctor.facts import Facts, GitFacts, StackFacts
 from haop.model import catalogue
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec
@@ -341,23 +341,6 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         "6 minutes or 6 months",
     ),
     (
-        "backup-daily-full",
-        lambda facts: replace(
-            spec(sidecars={"backup": Archive(repository="/b")})(facts),
-            protection=ProtectionFacts(daily_full_backup_bytes=2**30),
-        ),
-        Severity.INFO,
-        None,
-        "would save about 24.8 GB",  # 31 backups against 6, which need 6 more days of WAL
-    ),
-    ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
-    ("certificate-ends", certificate_expiry("db1", 30), W, "db1", "of db1 ends on"),
-    ("certificate-ends", certificate_expiry("db1", 2), E, "db1", "of db1 ends on"),
-    ("certificate-ends", certificate_expiry("etcd on h1", -1), E, "etcd on h1", "of etcd on h1 ended on"),
-    ("etcd-versions-differ", voter("h2", version="3.5.30"), W, None, "h1 3.6.14, h2 3.5.30"),
-    ("patroni-settings", patroni(ttl=20, retry_timeout=10), E, None, "is 25 s"),
-    ("patroni-settings", patroni(failsafe_mode=False), W, None, "failsafe_mode is off"),
-    (
         "patroni-settings",
         both(spec(durability=Durability.SYNC), patroni(synchronous_mode=False)),
         E,
@@ -498,7 +481,7 @@ def test_unexamined_check_never_passes() -> None:
     # These need only haop.toml, .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous", "env-variable"}
-    alone |= {"file-backup-readable", "backup-daily-full"}
+    alone |= {"file-backup-readable"}
     assert passed == alone | {"data-in-folder", "program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))

@@ -20,7 +20,6 @@ COMPOSE, LOCAL, HOSTS = "compose", "local", "hosts"
 MOVED = "moved to hosts"  # its endpoint excludes patroni.proxy
 KEYS = [
     ("backup.accept_same_disk", True, MOVE),
-    ("backup.adaptive", True, MOVE),
     ("backup.full_every", "2d", MOVE),
     ("backup.host", "b", NEITHER, HOSTS),
     ("backup.keep", "6mo", MOVE),

@@ -78,12 +78,12 @@ def test_trends_are_sampled_by_the_monitoring_each_minute_or_else_by_the_guard(m
     assert sampled == [0, 63, 182]
 
 
-@pytest.mark.parametrize("adaptive", [None, True])
-def test_adoption_keeps_the_schedule_of_a_protected_container(folder, adaptive):
+@pytest.mark.parametrize("weeks", [None, 5])
+def test_adoption_keeps_the_schedule_of_a_protected_container(folder, weeks):
     protection = init.Protection(str(folder / "backups"))
     files = init.with_protection(rendering.project_files(CONTAINER), protection)
-    files[CONFIG] = toml_text.with_key(files[CONFIG], "backup", "adaptive", adaptive)
+    files[CONFIG] = toml_text.with_key(files[CONFIG], "backup", "keep_weekly", weeks)
     init.write_project(folder / "shop", files, protection)
     new = plan.project_files(plan.with_protection(adoption(), protection))
     converted = conversion.for_cluster(load_folder(folder / "shop"), new)
-    assert toml_text.parse(converted[CONFIG])["backup"].get("adaptive") is adaptive
+    assert toml_text.parse(converted[CONFIG])["backup"].get("keep_weekly") == weeks

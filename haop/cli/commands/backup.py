@@ -42,12 +42,11 @@ def register(root: typer.Typer) -> None:
 @listed(Task.BACKUP, 1)
 def take(
     ctx: typer.Context,
-    full: Annotated[bool, typer.Option("--full", help="Copy everything, also what has not changed.")] = False,
+    full: Annotated[bool, typer.Option("--full", help="Read each of the application's files again.")] = False,
 ) -> None:
     """Take a backup now, in addition to the scheduled ones; or list, verify, keep or remove backups.
 
-    From PostgreSQL 17 on a backup has only what has changed since the last one. To restore one: haop restore.
-    If haop backs up the application's files, a snapshot of them follows.
+    If haop backs up the application's files, a snapshot of them follows. To restore a backup: haop restore.
 
     \b
     Exit codes: 0 done, 1 failed, 2 refused, 3 the database is backed up, but not the files.
@@ -57,9 +56,8 @@ def take(
     from haop.backup import commands
 
     cluster = open_cluster(ctx)
-    backup = commands.take(cluster, Terminal(), full=full)
-    kind = f"changes since {backup.parent}" if backup.parent else "full"
-    show(f"backup {backup.id}: {backup.kibibytes / 1024:.0f} MiB, {kind}")
+    backup = commands.take(cluster, Terminal())
+    show(f"backup {backup.id}: {backup.kibibytes / 1024:.0f} MiB, full")
     _take_snapshot(cluster, backup.id, full=full)
 
 

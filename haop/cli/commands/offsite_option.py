@@ -61,8 +61,7 @@ class OffsiteSetup:
             return
         if owner.project and Archive.name not in owner.project.spec.sidecars:
             config = owner.project.root / CONFIG
-            keys = 'repository = "FOLDER" and adaptive = true'
-            hint = Hint(f"add [backup] with {keys} to {config}; then haop up, and repeat this", "up")
+            hint = Hint(f'add [backup] with repository = "FOLDER" to {config}; then haop up, and repeat this', "up")
             raise Refused(_NO_BACKUPS, hint=hint)
         present = changes.written_variables(owner.project) if owner.project else None
         access = store_options.access(

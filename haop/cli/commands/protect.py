@@ -209,7 +209,7 @@ def _begin(
     init.require_room(planned.root, command.project_files(planned, protection))
     store.test_for_container(planned.container, Owner(identifier=lambda: planned.facts.system))
     store.files.choose(planned.application, protection.backup, planned.container.image)
-    space = estimate_new(protection.backup, planned.spec.postgres, planned.database_bytes, has_store=bool(store.plan))
+    space = estimate_new(protection.backup, planned.database_bytes, has_store=bool(store.plan))
     show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
@@ -245,9 +245,7 @@ def _go_on(
     store.files.choose_for(undone.project.spec, planned.application, planned.container.image)
     sidecars = undone.project.spec.sidecars
     has_store = bool(store.plan) or Offsite.name in sidecars
-    space = estimate(
-        archives(sidecars)[Archive.name], planned.spec.postgres, planned.database_bytes, has_store=has_store
-    )
+    space = estimate(archives(sidecars)[Archive.name], planned.database_bytes, has_store=has_store)
     show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")

@@ -18,7 +18,7 @@ from haop.steps.protect import setup
 from haop.steps.protect.plan import Plan
 
 _PLAN_SCHEMA = "haop.protect/1"
-_PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}
+_PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop"}
 
 
 def plan(planned: Plan, protection: Protection, space: Estimate, *, is_last: bool) -> Result:

@@ -45,7 +45,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 
 # Under [backup]. They are no defaults, so that an existing project keeps its schedule.
-NEW_BACKUP_KEYS: Mapping[str, Any] = {"adaptive": True, "keep_weekly": 4, "keep_monthly": 3}
+NEW_BACKUP_KEYS: Mapping[str, Any] = {"keep_weekly": 4, "keep_monthly": 3}
 ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
 )

@@ -324,7 +324,6 @@ def _postgresql_conf_values(spec: ClusterSpec) -> template_values.PostgresqlConf
         parameters=spec.parameters,
         sizing={name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         copies_slots=spec.copies_slots,
-        summarises=spec.has_archive and VERSIONS[spec.postgres].incremental_backups,
         strict=strict if spec.sync_strict else "",
     )
 

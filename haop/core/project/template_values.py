@@ -21,7 +21,6 @@ class PostgresqlConf(TypedDict):
     parameters: Mapping[str, str]
     sizing: Mapping[str, str]  # without the settings that `parameters` has
     copies_slots: bool
-    summarises: bool  # summarize_wal, for incremental backups
     strict: str  # synchronous_standby_names with sync_strict; else empty
 
 

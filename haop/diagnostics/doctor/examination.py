@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from haop.core.project import Project
 from haop.diagnostics.doctor import fixes
 from haop.diagnostics.doctor.check import Check, CheckOutcome, Diagnosis, Group
-from haop.diagnostics.doctor.checks.backups import BACKUPS
 from haop.diagnostics.doctor.checks.cluster import CLUSTER
 from haop.diagnostics.doctor.checks.containers import CONTAINERS
 from haop.diagnostics.doctor.checks.hazards import HAZARDS
@@ -28,7 +27,6 @@ from haop.model.health import Health
 
 REGISTRY: tuple[Check, ...] = (
     *PROJECT,
-    *BACKUPS,
     *MACHINE,
     *CLUSTER,
     *HOSTS,

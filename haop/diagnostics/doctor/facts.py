@@ -68,7 +68,6 @@ class ProtectionFacts:
 
     boot: tuple[str, str] | None = None  # why Docker or the guard would not start at boot
     backups: Health | Gap = field(default_factory=lambda: Gap("not examined"))
-    daily_full_backup_bytes: int | Gap = 0  # of the newest; 0 unless `backup.adaptive` is missing, and would apply
     notifier: tuple[str, str] | None = ("not examined", "haop status")  # why no message would be sent
     pairing: Pairing | None = None  # with a cluster on another machine
     uncopied_files: tuple[str, ...] | Gap = ()  # the application's mounts that no other machine has

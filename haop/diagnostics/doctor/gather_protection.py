@@ -3,9 +3,7 @@
 from datetime import UTC, datetime
 
 from haop.backup import commands as backups
-from haop.backup.config import Archive
 from haop.backup.repository import Health
-from haop.backup.service import BackupService
 from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, ENV, Project
 from haop.core.state.records import pairing
@@ -20,7 +18,6 @@ from haop.errors import HaopError
 from haop.guard import boot, process, systemd
 from haop.model.config.sections import NOTIFY_URLS
 from haop.model.finding import Gap
-from haop.model.versions import VERSIONS
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
@@ -31,7 +28,6 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
     return ProtectionFacts(
         boot=_boot(project),
         backups=_backups(cluster),
-        daily_full_backup_bytes=_daily_full_backup_bytes(cluster),
         notifier=_notifier(cluster),
         pairing=own,
         uncopied_files=gather_files.gather_unsynced(project),
@@ -57,18 +53,6 @@ def _backups(cluster: Cluster) -> Health | Gap:
         return backups.health(cluster)
     except (HaopError, OSError) as problem:
         return Gap(str(problem))
-
-
-def _daily_full_backup_bytes(cluster: Cluster) -> int | Gap:
-    spec = cluster.project.spec
-    archive = spec.sidecars.get(Archive.name)
-    if not isinstance(archive, Archive) or archive.names_adaptive or VERSIONS[spec.postgres].incremental_backups:
-        return 0
-    try:
-        found = BackupService.of(cluster).read(nowait=True).backups
-    except (HaopError, OSError) as problem:
-        return Gap(str(problem))
-    return next((each.stored_bytes or each.kibibytes * 1024 for each in reversed(found)), 0)
 
 
 def _notifier(cluster: Cluster) -> tuple[str, str] | None:

@@ -128,6 +128,8 @@ def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress)
     def fill(comparison: Comparison) -> None:
         for state in "before", "after":
             _load(cluster, plan, comparison, state, checks=checks, progress=progress)
+        for recovery in plan.before, plan.after:
+            checks.check_backup(recovery)
 
     def find_reuse(link: BoundedConnection, loaded: Comparison, now: dict[int, Marks], matched: set[int]) -> Reuse:
         then = reuse.Then(loaded.marks, loaded.restored, plan.before.choice.stop)

@@ -290,7 +290,7 @@ def with_protection(adoption: AdoptionPlan, protection: init.Protection, *, has_
 
 
 def _with_space(adoption: AdoptionPlan, repository: str, *, has_store: bool) -> AdoptionPlan:
-    found = estimate_new(repository, adoption.spec.postgres, adoption.database_bytes, has_store=has_store)
+    found = estimate_new(repository, adoption.database_bytes, has_store=has_store)
     short = [Remark(code="backup-space", message=found.shortage, hint=MORE_SPACE)] if found.shortage else []
     return replace(adoption, space=found, remarks=(*adoption.remarks, *short))
 

@@ -95,7 +95,7 @@ def _with_first_backup(
     if not cluster.engine.observe().sender(ARCHIVE):  # a finding says why
         return cluster, assessment
     if _has_only_backups_of_cluster(cluster):
-        commands.take(cluster, progress, full=True)
+        commands.take(cluster, progress)
     else:
         post_restore.take_first_backup(cluster, progress)
     return cluster, changes.with_failed_edits(status.observe(cluster), changes.failed_edits(assessment))

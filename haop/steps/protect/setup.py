@@ -79,7 +79,7 @@ class ServerFacts:
         A slot would keep WAL without a limit, or with one that also hits the user's slots.
         """
         kept = max(_MIN_KEPT_MIB, min(_MAX_KEPT_MIB, self.free_mib // 20 // 16 * 16))
-        wanted = {"wal_keep_size": f"{kept}MB", "summarize_wal": "on"}
+        wanted = {"wal_keep_size": f"{kept}MB"}
         return {name: value for name, value in wanted.items() if self.settings.get(name, ("", ""))[1] == "default"}
 
 

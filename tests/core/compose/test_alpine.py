@@ -62,7 +62,7 @@ def test_a_failover_loses_no_row_and_the_pooler_follows(shop, haop):
 
 def test_backups_are_taken_verified_and_restored(shop, haop):
     write(shop, 1, 5)
-    take_backup(shop, full=True)
+    take_backup(shop)
     write(shop, 6, 10)
     take_backup(shop)
     succeeds(haop, shop, "restore-point", "good")

@@ -52,7 +52,6 @@ def test_row_agrees_with_the_programs(number: int, folder: Path) -> None:
     )
     assert int.from_bytes(min((data / "pg_wal").glob("0*")).read_bytes()[:2], "little") == version.wal_magic
     settings = {line.split("\t")[0] for line in output("postgres", "--describe-config").splitlines()}
-    assert ("summarize_wal" in settings) == version.incremental_backups
     assert ("sync_replication_slots" in settings) == version.failover_slots
     assert ("event_triggers" in settings) == version.login_triggers
     assert ("transaction_timeout" in settings) == version.transaction_timeout

@@ -11,7 +11,7 @@ from haop.backup.files.worker.restic import FAILED, Restic
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
-_LONGEST_GAP_SECONDS = 2 * 24 * 3600  # between two backups, beyond the days that an adaptive schedule leaves out
+_LONGEST_GAP_SECONDS = 2 * 24 * 3600  # between two backups, beyond the days that the schedule leaves out
 
 
 def prune(repositories: Repositories, job: Prune) -> int:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from haop.backup.repository import local_time
 from haop.errors import Refused
+from haop.restore.checks import chain
 from haop.restore.outcome import Remark, Verdict
 from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import runs, samples
@@ -158,6 +159,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             yield Remark(Verdict.MISSING, message, "look them up in a copy, and create them again: " + work.copy)
     for message in state.recovery.remarks:
         yield Remark(Verdict.NOTE, message)
+    yield from chain.of_recovery(state.recovery)
 
 
 def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:

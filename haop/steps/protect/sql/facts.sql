@@ -2,7 +2,7 @@
 SELECT json_build_object(
     'system', (SELECT system_identifier::text FROM pg_control_system()),
     'settings', (SELECT json_object_agg(name, json_build_array(current_setting(name), source)) FROM pg_settings WHERE name IN (
-        'allow_alter_system', 'data_directory', 'hba_file', 'listen_addresses', 'max_wal_senders', 'summarize_wal',
+        'allow_alter_system', 'data_directory', 'hba_file', 'listen_addresses', 'max_wal_senders',
         'wal_keep_size', 'wal_level')),
     'senders', ARRAY(SELECT application_name FROM pg_stat_replication),
     'verifiers', (SELECT coalesce(json_object_agg(rolname, rolpassword), '{}') FROM pg_authid
