@@ -52,10 +52,10 @@ def _device(image: Path, size: int) -> Iterator[str]:
 
 
 @contextmanager
-def small_folder(folder: Path) -> Iterator[None]:
+def small_folder(folder: Path, size: int = _SIZE) -> Iterator[None]:
     """Create that folder and mount a small file system on it; unmount it afterwards, once it is no longer busy."""
     folder.mkdir()
-    with _device(folder.with_suffix(".disk"), _SIZE) as device:
+    with _device(folder.with_suffix(".disk"), size) as device:
         _run("mount", device, str(folder))
         try:
             yield

@@ -31,15 +31,14 @@ delete_maps() {
 
 # A missed page has rows that the indexes lack. The extension is rolled back, because the data may stay. A prepared transaction
 # may hold a lock for ever.
-compare_with_indexes() (
+compare_with_indexes() {
     progress 'compare the tables with their indexes'
-    PGOPTIONS="$PGOPTIONS -c event_triggers=off -c lock_timeout=1s"
     maintain_copy <<'SQL' >"$private/databases"
 SELECT regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g') FROM pg_database WHERE datallowconn AND datconnlimit <> -2
 SQL
-    verdict=compared
+    verdict=compared options="$PGOPTIONS -c event_triggers=off -c lock_timeout=1s"
     while read -r address; do
-        psql_in_copy -d "postgresql:///$address" -F ' ' >"$private/mismatches" 2>/dev/null <<'SQL' || verdict=''
+        (PGOPTIONS="$options" psql_in_copy -d "postgresql:///$address" -F ' ') >"$private/mismatches" 2>/dev/null <<'SQL' || verdict=''
 BEGIN;
 CREATE EXTENSION IF NOT EXISTS amcheck SCHEMA pg_catalog;
 SELECT extnamespace::regnamespace AS schema FROM pg_extension WHERE extname = 'amcheck' \gset
@@ -62,4 +61,4 @@ SQL
         cat "$private/mismatches" >&2
     done <"$private/databases"
     if [ "$verdict" ]; then echo "$verdict" >&2; fi
-)
+}

@@ -16,6 +16,7 @@ receive() {
     if [ "$any_receiver_confirms" ]; then
         while sleep 3 && script_is_running; do advance_slot || true; done &
     fi
+    if [ "$unmanaged" ]; then hold_wal & fi
     problem='' failures=0 locked='' server_run='' connected_at=0 ended_with=0 cuts=0
     while :; do
         begun=$(date +%s)

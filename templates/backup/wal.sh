@@ -143,7 +143,7 @@ compare_received() {
 }
 
 ensure_slot() {  # sets reserved and reserved_timeline, the slot's restart LSN and timeline
-    if [ "$unmanaged" ]; then  # there is no slot: after a gap the archive goes on at the end of the WAL
+    if [ "$unmanaged" ]; then  # the receiver has no slot: after a gap the archive goes on at the end of the WAL
         reserved=$written reserved_timeline=$timeline
         return
     fi

@@ -76,7 +76,7 @@ class ServerFacts:
     def missing_settings(self) -> dict[str, str]:
         """The settings that haop wants, and for which the user has chosen no value.
 
-        A slot would keep WAL without a limit, or with one that also hits the user's slots.
+        `wal_keep_size` covers a restart of the server or of the backup service, which ends the slot of `hold_wal.sql`.
         """
         kept = max(_MIN_KEPT_MIB, min(_MAX_KEPT_MIB, self.free_mib // 20 // 16 * 16))
         wanted = {"wal_keep_size": f"{kept}MB"}
@@ -137,6 +137,7 @@ def add(client: ContainerClient, secrets: Secrets) -> None:
         query("maintenance"),
         "\\gexec",
         query("steps/protect/setup"),
+        query("steps/protect/hold_wal"),
         "SELECT pg_reload_conf()" if facts.missing_settings else "",
     )
     client.sql("\n".join(script), HAOP_ROLES=json.dumps(wanted), HAOP_SETTINGS=json.dumps(facts.missing_settings))

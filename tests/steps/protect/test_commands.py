@@ -117,7 +117,7 @@ def test_doctor_fixes_nothing_of_the_user(stack):
     stack.sql("SELECT pg_create_physical_replication_slot('mine', true)", "ALTER SYSTEM SET fsync = off", reload)
     try:
         assert "turn it on in the container's command" in stack.haop("doctor", "--fix", "--yes", code=3)
-        assert stack.sql("SHOW fsync", "SELECT slot_name FROM pg_replication_slots") == "off\nmine"
+        assert stack.sql("SHOW fsync", "SELECT slot_name FROM pg_replication_slots WHERE NOT temporary") == "off\nmine"
     finally:
         stack.sql("ALTER SYSTEM RESET fsync", reload, "SELECT pg_drop_replication_slot('mine')")
 

@@ -42,7 +42,7 @@ def await_new_backup(shop, before):
 
 
 def assert_wal_is_removed(shop):
-    assert shop.sql("SELECT count(*) FROM pg_replication_slots") == "0"
+    assert shop.sql("TABLE pg_replication_slots") == ""
     shop.sql(*("INSERT INTO orders DEFAULT VALUES", "SELECT pg_switch_wal()") * 12)
     old = "SELECT count(*) FROM pg_ls_waldir() WHERE name ~ '^.{24}$' AND name < pg_walfile_name(pg_current_wal_lsn())"
     wait_until(lambda: int(shop.sql("CHECKPOINT", old)) <= _KEPT_SEGMENTS, deadline=60, waiting_for="less WAL")
@@ -88,8 +88,9 @@ def test_receiver_is_no_synchronous_standby(shop):
     try:
         shop.sql("SET synchronous_commit = local", "INSERT INTO orders DEFAULT VALUES", "SELECT pg_switch_wal()")
         shop.await_archive()
-        state = "SELECT sync_state, flush_lsn IS NULL FROM pg_stat_replication WHERE application_name = 'haop_archive'"
-        assert shop.sql(state) == "async|t"
+        state = "SELECT sync_state, flush_lsn IS NULL FROM pg_stat_replication WHERE application_name = '{}'"
+        assert shop.sql(state.format("haop_archive")) == "async|t"
+        assert wait_until(lambda: shop.sql(state.format("haop_hold")), deadline=30, waiting_for="the hold") == "async|t"
     finally:
         shop.sql("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
 

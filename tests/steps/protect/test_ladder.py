@@ -44,7 +44,7 @@ def test_failed_adoptions_leave_the_container_protected(haop, monkeypatch):
             assert sorted(shop.folder.iterdir()) == [shop.folder / "compose.yaml", shop.project]
             assert ((shop.project / "haop.toml").read_text(), shop.sql(ROLES)) == (config, roles)
             assert "to open it" in (shop.project / ".env").read_text()
-            assert shop.sql("TABLE pg_replication_slots") == ""
+            assert shop.sql("SELECT slot_name FROM pg_replication_slots WHERE NOT temporary") == ""
 
 
 def test_container_starts_on_a_backup_of_its_upgraded_cluster():
@@ -95,7 +95,7 @@ def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store(with_store
         killed.kill()
     assert "no backups and alerts" in shop.haop("-C", project.name, "backup", code=2)
     orders = shop.write()
-    assert shop.sql("TABLE pg_replication_slots") == ""
+    assert shop.sql("SELECT slot_name FROM pg_replication_slots WHERE NOT temporary") == ""
 
     done = shop.haop(*command, "--json")
     assert (done["done"], done["folder"]) == (True, str(project))

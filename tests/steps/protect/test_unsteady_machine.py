@@ -57,11 +57,12 @@ def test_gap_is_announced_and_closed_and_the_period_before_it_ends_with_its_last
     time.sleep(2)  # the segment's file gets a later time than its last commit has
     shop.sql("SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()")
     shop.await_archive()
+    shop.sql("ALTER SYSTEM SET max_slot_wal_keep_size = '32MB'", "SELECT pg_reload_conf()")
     signal_receiver(shop, "STOP")
     gone = "SELECT count(*) = 0 FROM pg_stat_replication WHERE application_name = 'haop_archive'"
     wait_until(lambda: shop.sql(gone) == "t", deadline=30, waiting_for="the receiver's timeout")
     shop.sql(*("INSERT INTO orders DEFAULT VALUES", "SELECT pg_switch_wal()") * 12)
-    shop.sql("CHECKPOINT", "CHECKPOINT")
+    shop.sql("CHECKPOINT", "CHECKPOINT", "ALTER SYSTEM RESET max_slot_wal_keep_size", "SELECT pg_reload_conf()")
     shop.docker("exec", "-upostgres", "--detach", shop.backup, "flock", str(shop.repository), "sh", "-c",
                 f"until [ -e {_MEMORY}/go-on ]; do sleep 0.2; done")  # fmt: skip
     signal_receiver(shop, "CONT")

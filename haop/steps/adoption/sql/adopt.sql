@@ -30,11 +30,11 @@ SELECT json_build_object(
     'tablespaces', (SELECT coalesce(json_agg(spcname ORDER BY spcname), '[]')
         FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')),
     'slots', (SELECT coalesce(json_agg(slot_name ORDER BY slot_name), '[]') FROM pg_replication_slots
-        WHERE slot_type = 'physical'),
+        WHERE slot_type = 'physical' AND NOT temporary),
     'receivers', (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity USING (pid)
         WHERE datid IS NULL),  -- logical consumers have a database
-    'protecting', (SELECT count(*) FROM pg_stat_replication
-        WHERE usesysid IN (SELECT member FROM pg_auth_members WHERE roleid = to_regrole('haop_roles'))),
+    'protecting', (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity USING (pid, usesysid)
+        WHERE datid IS NULL AND usesysid IN (SELECT member FROM pg_auth_members WHERE roleid = to_regrole('haop_roles'))),
     'settings', (SELECT coalesce(json_object_agg(name, CASE
             WHEN pending_restart OR current_setting(name) = '(disabled)' THEN coalesce((
                 SELECT setting FROM pg_file_settings AS f

@@ -36,9 +36,8 @@ BEGIN
         -- haop asks every few seconds, which would fill the log of a server that logs every statement.
         EXECUTE format('ALTER ROLE %I SET log_statement = none', wanted.name);
         EXECUTE format('ALTER ROLE %I SET log_min_duration_statement = -1', wanted.name);
-        -- The script of pg_dumpall --clean drops each role that has no grant left. TEMPORARY alone allows nothing.
-        EXECUTE format('GRANT %s ON DATABASE haop_maintenance TO %I',
-            CASE WHEN wanted.attributes = '' THEN 'CONNECT' ELSE 'TEMPORARY' END, wanted.name);
+        -- The script of pg_dumpall --clean drops each role that has no grant left.
+        EXECUTE format('GRANT CONNECT ON DATABASE haop_maintenance TO %I', wanted.name);
     END LOOP;
     GRANT TEMPORARY ON DATABASE haop_maintenance TO haop_roles;
     REVOKE ALL ON DATABASE haop_maintenance FROM PUBLIC;
@@ -58,7 +57,7 @@ SELECT format('COMMENT ON ROLE haop_roles IS %L',
 SELECT format('ALTER SYSTEM SET %I = %L', key, value) FROM json_each_text(:'settings') \gexec
 
 -- The backup service looks for edits of pg_hba.conf. This shows sizes and times in the data directory, no content.
-SELECT name AS monitor FROM json_to_recordset(current_setting('haop.roles')::json) AS roles (name text, attributes text)
-WHERE attributes = '' \gset
+SELECT min(name) FILTER (WHERE attributes = '') AS monitor, min(name) FILTER (WHERE attributes = 'REPLICATION') AS replicator
+FROM json_to_recordset(current_setting('haop.roles')::json) AS roles (name text, attributes text) \gset
 \connect haop_maintenance
 GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO :"monitor";
