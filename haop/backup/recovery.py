@@ -14,6 +14,7 @@ from haop.backup.config import Archive
 from haop.backup.records import RESTORING_NODE
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, concise_errors
+from haop.clients.postgres.connection import query
 from haop.core.cluster import Cluster
 from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
@@ -74,6 +75,7 @@ class Recovery:
         self.databases: list[tuple[str, str]] = []
         self.settings: dict[str, str] = {}
         self.has_sequences = False
+        self.access = ""  # the JSON object of `sql/access.sql`, with the hashes of passwords
         self.unopened: list[str] = []  # a sentence for each database that the recovered data lack
         self.indexes = index_repair.IndexRepair()
         # Of a chain that `run` has combined: the tables that differ from an index, and whether all were compared.
@@ -315,7 +317,7 @@ class Recovery:
         """
         with progress.step(f"recover {self.route.title}") as say:
             repair = index_repair.script(), "here" if self.is_of_this_machine else "elsewhere"
-            lines = b"".join(self.run(say, *purpose, *repair, node=node)).decode().splitlines()
+            lines = b"".join(self.run(say, *purpose, *repair, query("backup/access"), node=node)).decode().splitlines()
         unopened = self.unopened = []
         for kind, *words in map(str.split, lines):
             if kind == "disk":
@@ -333,6 +335,8 @@ class Recovery:
                 self.databases.append((names[0], names[1]))
             elif kind == "sequences":
                 self.has_sequences |= names[0] != maintenance.DATABASE
+            elif kind == "access":
+                self.access = names[0]
             elif kind == "setting":
                 self.settings[names[0]] = names[1]
             elif kind == "disabled":

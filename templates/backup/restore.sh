@@ -21,6 +21,8 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   primary NOTE SQL PLACE  the data directory stays, as that of a stopped primary, with that note in its history file.
 #                           Prints the output of `list_problems`, `repair_indexes` and `describe_data`
 #   separate NOTE SQL PLACE the same; its subscriptions lose their slots, whose changes belong to the original
+#                           Both take the argument of `access` as a further one
+#   access SQL              prints the roles, rules and settings; the data directory is deleted
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
@@ -382,6 +384,7 @@ primary() {
     list_problems
     if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older release passes no SQL
     describe_data
+    if [ "${4:-}" ]; then access "$4" || true; fi  # haop reports that the line is missing
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
         maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'
         return
@@ -390,6 +393,11 @@ primary() {
     maintain_copy -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
         -c "$(older_data_sql "${HAOP_ADMIN:-postgres}" "$private/password")" >/dev/null
     superuser=${HAOP_ADMIN:-postgres}  # the other one may no longer log in
+}
+
+access() {  # the SQL of haop/backup/sql/access.sql, which reads the configuration files too
+    cat "$private/auto.conf" >"$folder/postgresql.auto.conf"
+    maintain_copy -c "$1"
 }
 
 separate() {

@@ -49,6 +49,7 @@ class Manifest:
     running: tuple[str, ...] = ()  # services
     deployed_at: Mapping[str, float] = field(default_factory=dict)  # when each service's container was created
     configurations: Mapping[str, str] = field(default_factory=dict)  # Compose's hash of each service
+    settings: Mapping[str, str] = field(default_factory=dict)  # haop's digest, which no update of Compose changes
     problems: tuple[str, ...] = ()  # why files are missing: unreadable ones, and mounts that are gone or emptied
     full_at: Mapping[str, float] = field(default_factory=dict)  # when each emptied mount last had its files
     file_counts: Mapping[str, int] = field(default_factory=dict)  # of each mount that has files

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from haop.application import data_mounts, images
+from haop.application.containers import settings_digest
 from haop.application.data_directory import patterns_in
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import ComposeLocation
@@ -37,7 +38,7 @@ from haop.backup.files.protocol import (
 from haop.backup.files.records import SELECTION, Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
-from haop.clients.docker import file_workers, volumes
+from haop.clients.docker import file_workers, listing, volumes
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
@@ -256,6 +257,10 @@ class Task:
         with closing(docker.client):
             missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
             used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
+            settings = {
+                entry["Labels"][SERVICE]: settings_digest(details)
+                for entry, details in listing.inspected(docker.client, map(dict, containers))
+            }
         in_use = [source for each in containers if each["State"] == "running" for source in mounts.mounted(each)]
         gone = [each.location for each in missing if each.name == COMPOSE_FOLDER or each.location in in_use]
         if any(each.name == COMPOSE_FOLDER for each in missing):  # a restore could not use that snapshot
@@ -269,6 +274,7 @@ class Task:
             running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
             deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
             configurations={each["Labels"][SERVICE]: each["Labels"].get(CONFIGURATION, "") for each in containers},
+            settings=settings,
         )
 
 
