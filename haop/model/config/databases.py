@@ -9,6 +9,9 @@ from haop.model.config.table import SpecError, Table
 # Of databases, roles and extensions. They are quoted in scripts and SQL, and unescaped in URLs.
 SQL_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}")
 SQL_NAME_RULE = "letters a-z and A-Z, digits, _, - and dots, at most 63"
+# Of the database of a protected container, which is in no script and no URL. psql would take = or :// for an address.
+EXISTING_NAME = re.compile(r"""[^\x00-\x1f\x7f"'\\=/]{1,63}""")
+EXISTING_NAME_RULE = "at most 63 characters, without quotes, slashes and ="
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from haop.model.config import container, limits
 from haop.model.config.application import ApplicationSpec, endpoint_volume_of
 from haop.model.config.container import ContainerSpec
 from haop.model.config.databases import (
+    EXISTING_NAME,
+    EXISTING_NAME_RULE,
     SQL_NAME,
     SQL_NAME_RULE,
     DatabaseSpec,
@@ -354,8 +356,9 @@ class ClusterSpec:
         for name in (node.name for node in nodes if node.name.startswith("notify-")):
             sidecars.pop(name, None)  # an earlier release allowed that name; its host does without a standby
         hosts_endpoint = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
+        name_rule = (SQL_NAME, SQL_NAME_RULE) if manages_nodes else (EXISTING_NAME, EXISTING_NAME_RULE)
         first = DatabaseSpec(
-            database.name("name", SQL_NAME, SQL_NAME_RULE),
+            database.name("name", *name_rule),
             database.name("owner", SQL_NAME, SQL_NAME_RULE),
             parse_extensions(database),
         )

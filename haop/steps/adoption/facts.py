@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
@@ -104,6 +105,13 @@ class OldDatabase:
     owner: str
     collation_matches: bool  # its collation version matches the image's
 
+    @classmethod
+    def from_row(cls, name: str, name_bytes: str, owner: str, *, collation_matches: bool) -> Self:
+        """Build the facts with the name that a login needs, whose bytes the server compares without conversion."""
+        with suppress(UnicodeDecodeError):
+            name = bytes.fromhex(name_bytes).decode()
+        return cls(name, owner, collation_matches)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OldServer:
@@ -153,7 +161,7 @@ class OldServer:
             "settings": {name: value for name, value in (hidden | options).items() if name not in visible}
             | row["settings"],
             "pending": tuple(row["pending"]),
-            "databases": tuple(OldDatabase(**database) for database in row["databases"]),
+            "databases": tuple(OldDatabase.from_row(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
         } | {name: tuple(row[name]) for name in lists}

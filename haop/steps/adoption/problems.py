@@ -1,5 +1,6 @@
 """The reasons to refuse an adoption, each with a hint. Pure."""
 
+import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
@@ -7,7 +8,7 @@ from typing import Any
 
 from haop.application.adoption_record import AdoptedVolume
 from haop.clients.docker import swarm
-from haop.model.config.databases import SQL_NAME
+from haop.model.config.databases import SQL_NAME, SQL_NAME_RULE
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, sql_for_each, tablespace_removal
 from haop.steps.adoption import service_keys
@@ -279,20 +280,26 @@ def service_problems(old: OldContainer, config: Mapping[str, Any], sharing: Coll
         )
 
 
-def application_database(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
-    """Return the application's database, or why it cannot be determined."""
+def application_database(
+    old: OldContainer,
+    server: OldServer,
+    requested: str | None,
+    shape: re.Pattern[str] = SQL_NAME,
+    rule: str = SQL_NAME_RULE,
+) -> OldDatabase | Remark:
+    """Return the application's database, or why it cannot be determined. `rule` describes the `shape` of its name."""
     databases = {database.name: database for database in server.databases}
     others = [name for name in databases if name != "postgres"]
     name = requested or old.environment.get("POSTGRES_DB") or old.login
     is_default = name == "postgres" and not (requested or old.environment.get("POSTGRES_DB"))
     if not requested and (name not in databases or is_default) and len(others) <= 1:
         name = others[0] if others else "postgres"
-    if name in databases and SQL_NAME.fullmatch(name):
+    if name in databases and shape.fullmatch(name):
         return databases[name]
     if name in databases:
         return Remark(
             code="database-name",
-            message=f"the name of database {name} has characters other than letters a-z and A-Z, digits, _, - and dots",
+            message=f"the name of database {name} has characters other than haop can use there: {rule}",
             hint="name another one for haop psql and drills, as all are replicated: --database",
         )
     if requested is not None:

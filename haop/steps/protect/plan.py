@@ -20,7 +20,7 @@ from haop.core.project import loading, location
 from haop.errors import HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE, ContainerSpec
-from haop.model.config.databases import SQL_NAME
+from haop.model.config.databases import EXISTING_NAME, EXISTING_NAME_RULE, SQL_NAME
 from haop.model.config.deployment import CONTAINER
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
@@ -227,9 +227,11 @@ def _require_route(containers: Containers, found: OldContainer, server: OldServe
 
 def _application(found: OldContainer, server: OldServer, requested: str | None) -> tuple[str, str]:
     """Return the default database and role of commands. All databases are backed up, so a doubt refuses nothing."""
-    database = problems.application_database(found, server, requested)
+    database = problems.application_database(found, server, requested, EXISTING_NAME, EXISTING_NAME_RULE)
     if isinstance(database, Remark):
-        usable = [each for each in server.databases if SQL_NAME.fullmatch(each.name) and each.name not in server.closed]
+        usable = [
+            each for each in server.databases if EXISTING_NAME.fullmatch(each.name) and each.name not in server.closed
+        ]
         if requested is not None or not usable:
             raise Refused(f"{found.name}: {database.message}", hint=database.hint)
         database = min(usable, key=lambda each: each.name == "postgres")

@@ -20,7 +20,7 @@ SELECT json_build_object(
     'logical_slots', ARRAY(SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical' ORDER BY 1),
     'subscriptions', ARRAY(SELECT subname FROM pg_subscription ORDER BY 1),
     'databases', (SELECT json_agg(json_build_object(
-            'name', datname, 'owner', pg_get_userbyid(datdba),
+            'name', datname, 'name_bytes', encode(convert_to(datname, getdatabaseencoding()), 'hex'), 'owner', pg_get_userbyid(datdba),
             'collation_matches', datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid))
             ORDER BY datname)
         FROM pg_database WHERE datname NOT IN ('template0', 'template1', 'haop_maintenance')),
