@@ -40,6 +40,7 @@ FEATURES = [
     "haop.steps.protect",
     "haop.restore.machine",
     "haop.restore.drill",
+    "haop.restore.tables",
 ]
 # The features whose hooks also work on a server that haop only observes.
 OF_ANY_SERVER = (
@@ -51,6 +52,7 @@ OF_ANY_SERVER = (
     "haop.backup.files",
     "haop.restore.machine",
     "haop.restore.drill",
+    "haop.restore.tables",
 )
 
 

@@ -13,25 +13,40 @@ from haop.addons.connect.login import Login, rights_hint
 from haop.cli.output.console import ERR
 from haop.cli.psql_arguments import PsqlArguments
 from haop.core.cluster import Cluster
-from haop.errors import Refused
+from haop.errors import Degraded, HaopError, Refused
+from haop.restore.sql_file import INCOMPLETE
 
 # psql shows no SQLSTATE, so this matches the messages of insufficient_privilege; only a hint depends on it.
 _DENIED = re.compile(rb"(?:ERROR|FATAL): +(?:42501: )?(?:permission denied|must be |must have )|no password supplied")
 
+_SCHEMA_REMARK = "as superuser, write table names with their schema: public.orders, \\dt public.*"
 _OVERLAP = 200  # a message may be split across two reads
 
 
 def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
-    """Run psql, and return its exit code."""
+    """Run psql, and return the exit code of `haop psql`."""
     with _input_for_container(cluster, given) as stdin:
         start = partial(_psql_of(cluster, login), [*login.arguments, *given.for_psql()], stdin=stdin)
-        if cluster.project.spec.compatibility.psql_superuser:
+        errors = _ErrorSearch()
+        has_file = given.has("-f", "--file")
+        is_interactive = not has_file and os.isatty(0) and os.isatty(1)  # a pipe would delay errors past the prompt
+        is_compatible = cluster.project.spec.compatibility.psql_superuser
+        if is_compatible:
             psql.require_safe_public(cluster, login.node)
-            return start(superuser=True)
-        if login.is_superuser:
-            return _psql_as_superuser(start)
+        elif login.is_superuser and ERR.is_terminal:
+            ERR.print(_SCHEMA_REMARK, style="dim")
+        is_superuser = is_compatible or login.is_superuser
+        is_watched = has_file or not (is_interactive or is_superuser)
+        code = start(superuser=is_superuser, on_stderr=errors.feed if is_watched else None)
+    if code and errors.is_incomplete:
+        return Degraded.exit_code
+    if login.is_superuser and not is_compatible and code and not ERR.is_terminal:
+        ERR.print(_SCHEMA_REMARK)
+    # Without ON_ERROR_STOP, a script with errors exits with 0.
+    if not is_superuser and (code if is_interactive else errors.is_denied):
         hint = f"haop psql connects as {login.role}; " + rights_hint(cluster, login.role, login.database)
-        return _psql_as_role(start, hint, is_interactive=not stdin and os.isatty(0) and os.isatty(1))
+        ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
+    return HaopError.exit_code if code else 0
 
 
 def _psql_of(cluster: Cluster, login: Login) -> Callable[..., int]:
@@ -64,40 +79,15 @@ def _input_for_container(cluster: Cluster, given: PsqlArguments) -> AbstractCont
         raise Refused(f"cannot read {path}: {error.strerror}") from error
 
 
-def _psql_as_superuser(run: Callable[..., int]) -> int:
-    remark = "as superuser, write table names with their schema: public.orders, \\dt public.*"
-    if ERR.is_terminal:
-        ERR.print(remark, style="dim")
-    if (code := run(superuser=True)) and not ERR.is_terminal:
-        ERR.print(remark)
-    return code
-
-
-def _psql_as_role(run: Callable[..., int], hint: str, *, is_interactive: bool) -> int:
-    """Run psql without a superuser's rights, print the hint if it may have lacked them, and return its exit code.
-
-    The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0.
-    """
-    if is_interactive:  # through a pipe, an error could appear after the next prompt
-        code = run(superuser=False)
-        may_lack_rights = bool(code)
-    else:
-        denial = _DenialSearch()
-        code = run(superuser=False, on_stderr=denial.feed)
-        may_lack_rights = denial.is_found
-    if may_lack_rights:
-        ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
-    return code
-
-
-class _DenialSearch:
+class _ErrorSearch:
     """Searches psql's errors piece by piece, because a script may write more than fits into memory."""
 
     def __init__(self) -> None:
-        self.is_found = False
+        self.is_denied = False
+        self.is_incomplete = False  # the file of an undo says so
         self._recent = b""
 
     def feed(self, data: bytes) -> None:
         self._recent = self._recent[-_OVERLAP:] + data
-        if _DENIED.search(self._recent):
-            self.is_found = True
+        self.is_denied |= bool(_DENIED.search(self._recent))
+        self.is_incomplete |= INCOMPLETE.encode() in self._recent

@@ -44,6 +44,10 @@ OF_RESULTS = {
     "extra_float_digits": "1", "default_text_search_config": "pg_catalog.simple", "lc_monetary": "C", "lc_numeric": "C",
     "lc_time": "C", "xmlbinary": "base64",
 }  # fmt: skip
+# A session that reads rows as text needs these besides `_COMMON`, and the session that has printed them `lc_monetary`.
+OF_VALUES: Mapping[str, str] = {"lc_monetary": "C", "xmloption": "content", "array_nulls": "on"}
+# Rows are written with the database's own values of these: its generated columns and its indexes may depend on them.
+OF_OUTPUT = ("DateStyle", "IntervalStyle", "TimeZone", "bytea_output", "extra_float_digits")
 # Damaged pages must be errors, and a broken extension or trigger must not lock out the superuser.
 _SUPERUSER: Mapping[str, str] = {
     "lc_messages": "C",
@@ -151,6 +155,11 @@ def restore_settings(major: int) -> Mapping[str, str]:
     """
     settings = superuser_settings(major).items()
     return {name: value for name, value in settings if name.lower() not in {*OF_RESULTS, "client_encoding"}}
+
+
+def load_settings(major: int) -> Mapping[str, str]:
+    """Return the settings of a session that loads rows. Generated columns are computed with those of the database."""
+    return {name: value for name, value in session_settings(major).items() if name not in OF_OUTPUT} | {**OF_VALUES}
 
 
 def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> Mapping[str, str]:

@@ -1,6 +1,7 @@
 """Runs the transaction of an undo's or a move back's SQL file, with the login of the file's `haop psql`."""
 
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from haop.clients.postgres.connection import Notice, connected
@@ -12,7 +13,9 @@ from haop.restore.sql_file import Rights
 _SECONDS = 24 * 3600.0  # to write millions of rows, or to check their foreign keys
 # The server parses the whole transaction before it runs the SET statements at its beginning.
 _PARSING = {"client_encoding": "UTF8", "standard_conforming_strings": "on"}
-_RELATIONS = "SELECT relname::text FROM pg_class WHERE relnamespace = to_regnamespace(%s) AND relkind = 'r'"
+_RELATIONS = """
+    SELECT relname::text, obj_description(oid, 'pg_class') FROM pg_catalog.pg_class
+    WHERE relnamespace = to_regnamespace(%s) AND relkind = 'r'"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,12 +23,17 @@ class Applied:
     """What a committed transaction has said, and what it has left in the restore's schema."""
 
     notices: list[Notice]
-    tables: set[str]
+    tables: Mapping[str, str | None]  # with their comments
 
     @property
     def warnings(self) -> list[Notice]:
         """The notices that the file has raised as warnings."""
         return [each for each in self.notices if each.is_warning]
+
+
+def client_encoding(statements: str) -> str:
+    """Return the encoding in which to send SQL. The definitions of a database in SQL_ASCII need not be UTF-8."""
+    return "SQL_ASCII" if re.search("[\udc80-\udcff]", statements) else "UTF8"
 
 
 def run(
@@ -50,7 +58,10 @@ def run(
         say(notice.message)
 
     with connected(primary.endpoint, login, answer_seconds=_SECONDS) as link:
+        link.execute(f"SET client_encoding = {client_encoding(transaction)}".encode())
         if error := link.run_script(transaction, receive):
             raise HaopError(error.message, hint=error.hint)
         # Only the catalog: the owner could have replaced a table of that schema with a view that runs its code.
-        return Applied(notices, {name for (name,) in link.execute(_RELATIONS, [schema])})
+        link.execute("SET search_path = pg_catalog, pg_temp")
+        link.accept_any_bytes()
+        return Applied(notices, dict(link.execute(_RELATIONS, [schema])))

@@ -10,6 +10,9 @@ from haop.core.project import Project, location
 from haop.errors import Refused
 from haop.system import privileges
 
+# The error with which a file ends that has done its work, and for which `haop psql` exits with 3.
+INCOMPLETE = "the undo is done, but something is missing or unknown"
+
 
 class Rights(Protocol):
     """The role whose code a file runs, and whether the login must be the superuser's."""

@@ -25,7 +25,7 @@ def write(path: Path, text: str, spare_file: Path | None = None) -> None:
         descriptor, temporary = os.open(spare_file, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK), spare_file
     else:
         descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+    with os.fdopen(descriptor, "w", encoding="utf-8", errors="surrogateescape") as file:
         file.write(text)
         file.truncate()
         file.flush()

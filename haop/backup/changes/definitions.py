@@ -49,7 +49,8 @@ def _changed_tables(subjects: Subjects, effects: Effects, location: Location) ->
             entry = subjects.catalogs[effects.database].named(SystemCatalog.CLASS, listed.oid, effects.position)
             is_with_schema = bool(entry and entry.schema in {row.oid for row in effects.dropped_schemas})
             change = subject.change(listed.kind, location, effects.time)
-            yield replace(change, columns=columns, is_with_schema=is_with_schema)
+            written = changed[Kind.TRUNCATED] if subjects.query.commits else ()
+            yield replace(change, columns=columns, is_with_schema=is_with_schema, written=written)
 
 
 def _listed_as(

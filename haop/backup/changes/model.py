@@ -1,6 +1,6 @@
 """The question of `haop backup changes`, and its answer."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
@@ -82,6 +82,8 @@ class Change:
     undone: bool = False  # by a restore of the whole cluster
     is_repair: bool = False  # made by haop's file of an undo or a move back
     is_with_schema: bool = False  # the commit has dropped the table's schema, too
+    # In a query for a range of commits: the OIDs of the partitions and children that the commit may have written.
+    written: Collection[int] = ()
     beside: Sequence["Change"] = ()  # in a query for some tables: the other rows that the commit has written
 
 

@@ -85,6 +85,9 @@ class RowChanges:
                                 total.kind, location, commit.time, rows=total.rows, is_minor=not is_listed
                             )
                         )
+                if shown and self._query.commits:
+                    written = self._written(commit)
+                    shown = [replace(each, written=written) for each in shown]
                 yield from (replace(each, beside=beside) for each in shown) if beside else shown
 
     def _totals(self, commit: CountedCommit) -> Collection[_Total]:
@@ -99,6 +102,11 @@ class RowChanges:
                 if rule.is_move:
                     _add(totals, rule, Kind.INSERTED, -rows)
         return totals.values()
+
+    def _written(self, commit: CountedCommit) -> frozenset[int]:
+        """Return the tables whose files a commit has written, also the new ones and those that rows have moved to."""
+        rules = (self._rules.of(written, commit.lsn.position) for written in commit.rows)
+        return frozenset(rule.oid for rule in rules if rule)
 
     def _is_listed(self, commit: CountedCommit, totals: Collection[_Total]) -> bool:
         for total in totals:

@@ -91,7 +91,8 @@ def psql(
     always connects as postgres, with the schema public in search_path.
 
     \b
-    Exit codes: 0 success, 1 psql failed, 2 no standby is streaming, 4 no primary or two primaries.
+    Exit codes: 0 success, 1 psql failed, 2 no standby is streaming, 3 the file of an undo has run, but something
+    is missing or unknown, 4 no primary or two primaries.
 
     \b
     Examples:
@@ -117,8 +118,8 @@ def psql(
         superuser=superuser,
         lists=given.has("-l", "--list"),
     )
-    if psql_session.run(cluster, chosen, given):
-        raise typer.Exit(1)
+    if code := psql_session.run(cluster, chosen, given):
+        raise typer.Exit(code)
 
 
 @Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="warns", traits=())

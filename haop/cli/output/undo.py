@@ -9,7 +9,7 @@ from haop.errors import Refused
 from haop.model.text import one_line
 from haop.restore.rows.changes import Action
 from haop.restore.rows.earlier import EarlierUndo
-from haop.restore.rows.file import Undo
+from haop.restore.rows.file import Undo, progress_made
 from haop.restore.rows.finish import Undone
 from haop.restore.rows.restore import Plan
 from haop.restore.rows.scope import Scope
@@ -21,6 +21,7 @@ _VERBS = {
     Action.REPLACE: "replace",
     Action.REMOVE: "remove",
 }
+_IN_PARTS = "One transaction would fill the server's lock table. If the undo is interrupted between two, repeat it."
 _WRITES = (Kind.TRUNCATED, Kind.DELETED, Kind.UPDATED, Kind.INSERTED)
 
 
@@ -75,9 +76,11 @@ def nothing(work: Work) -> str:
 def effects(work: Work, undo: Undo, details: Sequence[str]) -> list[str]:
     """Return what a prepared undo will do."""
     return [
-        one_line(f"Nothing has changed yet. The undo of {work.title} will, in one transaction:"),
+        one_line(f"Nothing has changed yet. The undo of {work.title} will, in {undo.transactions}:"),
         *_effects(work, undo),
+        *([f"  large objects: bring back {len(undo.large_objects.ids):,}"] if undo.large_objects else []),
         *details,
+        *([_IN_PARTS] if len(undo.parts) > 1 else []),
         "Writes to these tables wait meanwhile, and their triggers do not fire.",
         "If later work conflicts with the undo, it lists those rows and changes nothing.",
         f"What it removes or overwrites is kept in the schema {undo.schema}.",
@@ -89,16 +92,15 @@ def run_it(command: str) -> list[Part]:
     return ["", "Next, run the undo:", styled(f"  {command}", "bold")]
 
 
-def conflicts(undone: Undone) -> str:
+def conflicts(undo: Undo, undone: Undone) -> str:
     """Return the sentence about an undo that conflicts have stopped."""
-    return one_line(f"later work conflicts with the undo, so nothing was undone; see {', '.join(undone.conflicts)}")
+    return one_line(f"there are conflicts, so {progress_made(undo, undone.parts)}: {undone.conflicts}")
 
 
 def _effects(work: Work, undo: Undo) -> list[str]:
     counts: dict[str, Counter[Action]] = defaultdict(Counter)
     for each in undo.changes:
-        is_root = each.table.oid == each.table.root  # it may have been renamed since
-        counts[str(each.table) if is_root else work.tables[each.table.root]].update(each.counts)
+        counts[each.table.root_name(work.tables)].update(each.counts)
     lines = []
     for name, found in sorted(counts.items()):
         parts = (

@@ -1,6 +1,7 @@
 """The end of `haop undo` and `haop restore rows`: the plan, the question, the run, and its conflicts."""
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
 
 from haop.cli.dialogue import Terminal
 from haop.cli.output import outcome as screen
@@ -8,7 +9,7 @@ from haop.cli.output import show
 from haop.cli.output import undo as results
 from haop.cli.restore.consent import ask, leaving_the_file
 from haop.core.cluster import Cluster
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.text import one_line
 from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
@@ -18,6 +19,7 @@ from haop.restore.rows.file import FOREIGN_KEYS_ONLY, Undo
 from haop.restore.rows.prepare import Prepared
 from haop.restore.rows.work import Work
 from haop.restore.sql_file import psql_command
+from haop.restore.tables import scratch
 
 
 def warn_of(doubts: Iterable[Remark], checks: Preflight, terminal: Terminal) -> None:
@@ -46,9 +48,11 @@ def conclude(
     if not (undo := prepared.undo):
         show(screen.before_file(checks.outcome([]), [results.nothing(work)]), as_json)
         return
+    finish.write_file(cluster, prepared, checks)
     command = psql_command(cluster.project, work.database, undo, prepared.file)
     effects = results.effects(work, undo, details)
     if not applies:
+        scratch.release(cluster.project, undo.schema)
         show(
             screen.before_file(
                 checks.outcome([], command), [*screen.remarks(checked), *effects, *results.run_it(command)]
@@ -56,7 +60,9 @@ def conclude(
             as_json,
         )
         return
-    with leaving_the_file(terminal, command, undo.schema):
+    give_up = undo.drop_statement(has_run=False)
+    with ExitStack() as ending, leaving_the_file(terminal, command, give_up, is_atomic=len(undo.parts) == 1):
+        ending.callback(scratch.release, cluster.project, undo.schema)
         ask(
             terminal,
             [
@@ -66,23 +72,22 @@ def conclude(
             ],
             "Undo it now?",
         )
-        done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=skips_conflicts)
+        done = finish.run(cluster, work, undo, checks, terminal, skips_conflicts=skips_conflicts)
         if done.is_stopped:
-            question = (
-                f"{results.conflicts(done)}.\nNote: {FOREIGN_KEYS_ONLY}.\nSkip these conflicts, and undo the rest?"
-            )
+            conflicts = results.conflicts(undo, done)
+            question = f"{conflicts}.\nNote: {FOREIGN_KEYS_ONLY}.\nSkip these conflicts, and undo the rest?"
             if terminal.assumes_yes or not terminal.allows(question):
                 hint = (
-                    "to keep the later rows and values, and undo the rest, repeat this command with --skip-conflicts; "
-                    f"note that {FOREIGN_KEYS_ONLY}"
+                    "to leave those rows and values as they are, and undo the rest, repeat this command with "
+                    f"--skip-conflicts; note that {FOREIGN_KEYS_ONLY}"
                 )
-                raise Refused(results.conflicts(done), hint=hint)
-            done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=True)
+                raise (HaopError if done.parts else Refused)(conflicts, hint=hint)
+            done = finish.run(cluster, work, undo, checks, terminal, skips_conflicts=True)
     if on_done:
         on_done(undo)
     has_returned = any(each.has(Action.RETURN) for each in undo.changes)
     if has_returned and not any(each.check is Check.SNAPSHOT for each in checks.remarks):  # that has the command
         checks.note("files that the application has deleted with the rows, such as uploads, do not return")
     checks.note(f"the schema {undo.schema} has what the undo has removed, overwritten or skipped")
-    drop = None if checks.is_amiss else f"when you no longer need those rows: DROP SCHEMA {undo.schema} CASCADE;"
+    drop = None if checks.is_amiss else f"when you no longer need those rows: {undo.drop_statement(has_run=True)}"
     show(screen.result(checks.outcome(done.counts, drop)), as_json)

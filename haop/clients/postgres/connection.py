@@ -205,7 +205,7 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
         """Run statements until one fails, and return the server's error, if any. `receive` gets the other messages."""
         self.add_notice_handler(lambda found: receive(Notice.of(found)))
         try:
-            self.execute(statements.encode())
+            self.execute(statements.encode(errors="surrogateescape"))
         except psycopg.Error as error:
             if error.diag.severity_nonlocalized != "ERROR":  # the session has ended, perhaps after a commit
                 raise

@@ -22,9 +22,10 @@ from haop.restore.tables.move_back_file import identifier
 
 ROWS_PER_TABLE = 2**40  # the numbers of a table's rows begin at a multiple
 
+TIMES = {"timestamp with time zone", "timestamp without time zone"}
 # Equal values of these types look the same. Other types have no equality, as json, or a coarser one, as interval.
 _EXACT = {"smallint", "integer", "bigint", "boolean", "uuid", "date", "bytea"}
-_EXACT |= {"timestamp with time zone", "timestamp without time zone"}
+_EXACT |= TIMES
 _TEXTS = {"text", "character varying"}
 
 
@@ -159,6 +160,14 @@ def same(column: Column, left: str, right: str) -> str:
     if column.stored_as == "numeric":  # common, and much faster than as text
         return f"({left} IS NOT DISTINCT FROM {right} AND scale({left}) IS NOT DISTINCT FROM scale({right}))"
     return f"ROW({left})::text = ROW({right})::text"
+
+
+def same_bytes(column: Column, left: str, right: str) -> str:
+    """Return a condition like `same` that depends on no setting. It may be false for values that only look the same."""
+    if column.stored_as in {*_EXACT, *_TEXTS, "numeric"}:
+        return same(column, left, right)
+    kind = column.stored_as or column.type
+    return f"record_image_eq(ROW({left}::{kind}), ROW({right}::{kind}))"
 
 
 def all_of(conditions: Iterable[str]) -> str:

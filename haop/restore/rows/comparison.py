@@ -2,23 +2,27 @@
 
 The superuser does that, so nothing here may run a user's code: the copies have no domains, constraints or indexes, and
 belong to the superuser until the comparison is done. They are unlogged, so only the differences reach the WAL.
+
+Each table has its own transactions, because thousands of them would fill the server's lock table. Rows travel in the
+database's own encoding: COPY converts nothing for SQL_ASCII, and not every character has an equivalent in UTF-8.
 """
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 
 from haop.backup.changes.model import Kind
-from haop.clients.postgres.connection import BoundedConnection, query
+from haop.clients.postgres.connection import BoundedConnection
 from haop.errors import HaopError
+from haop.model.settings import OF_VALUES
 from haop.restore.rows import migration
 from haop.restore.rows.changes import ROWS_PER_TABLE, Action, Changes, all_of, any_of, same
 from haop.restore.rows.migration import EarlierColumn, Migration
-from haop.restore.rows.reuse import Marks, files_query, parse_marks, steps_query
-from haop.restore.rows.tables import Column, Table, members_query
+from haop.restore.rows.reuse import Marks, parse_marks
+from haop.restore.rows.tables import Column, Table
 from haop.restore.rows.work import Work
 from haop.restore.tables.load import copy_rows
-from haop.restore.tables.manifest import Manifest, TableDump
+from haop.restore.tables.manifest import TableDump
 from haop.restore.tables.move_back_file import identifier
 
 _STEM_BYTES = 40  # a name has at most 63
@@ -30,14 +34,6 @@ class Incomparable(Exception):
     def __init__(self, table: Table, problem: str) -> None:
         super().__init__(f"{table} {problem}")
         self.table = table
-
-
-def dump_script(roots: Collection[int], watched: Collection[int]) -> str:
-    """Return the SQL with which `table` of `backup.sh` prints the rows of `roots`, and the marks of `watched`."""
-    manifest = ", ".join(f"'{each.name}'" for each in fields(Manifest))
-    return query("restore/rows/dump").format(
-        members=members_query(roots), files=files_query(watched), steps=steps_query(watched), manifest=manifest
-    )
 
 
 class Comparison:
@@ -52,6 +48,7 @@ class Comparison:
         self.marks: dict[int, Marks] = {}
         self.restored: set[int] = set()  # those of them that haop has brought back since
         self.gone: set[str] = set()  # the partitions and children that the live tables no longer have
+        self.unlinked: set[int] = set()  # the large objects that the state before has, and the state after lacks
 
     def load(self, link: BoundedConnection, dump: TableDump, state: str, successors: Mapping[int, int]) -> None:
         """Load the rows of a recovered server as the state `before` or `after`; a table that it lacks is empty.
@@ -69,18 +66,29 @@ class Comparison:
             compared = {each.root for each in self._tables.values()}
             marks = {oid: marks[oid] for oid in compared & marks.keys() & self.marks.keys()}
         self.marks |= marks
-        with link.transaction():
-            for oid, key, name, columns in map(json.loads, lines):
-                table = self._tables.get(successors.get(oid, oid))
-                if table and self._copy(table, state) not in self._rows:  # else it was a copy beside its original
-                    earlier = [*map(EarlierColumn._make, columns)]
-                    self.copy(link, table, state, dump.rows(), earlier=earlier, key=key, is_same_table=oid == table.oid)
-                    continue
-                if not table:
-                    self.gone.add(name)
-                for _ in dump.rows():
-                    pass
-            dump.finish()
+        large_objects = {*map(int, b"".join(dump.rows()).split())}
+        self.unlinked = large_objects if state == "before" else self.unlinked - large_objects
+        for line in lines:
+            oid, key, name, columns = json.loads(line.decode(errors="surrogateescape"))
+            table = self._tables.get(successors.get(oid, oid))
+            if table and self._copy(table, state) not in self._rows:  # else it was a copy beside its original
+                earlier = [*map(EarlierColumn._make, columns)]
+                self.copy(
+                    link,
+                    table,
+                    state,
+                    dump.rows(),
+                    earlier=earlier,
+                    key=key,
+                    is_same_table=oid == table.oid,
+                    encoding="SQL_ASCII",
+                )
+                continue
+            if not table:
+                self.gone.add(name)
+            for _ in dump.rows():
+                pass
+        dump.finish()
 
     def copy(
         self,
@@ -92,8 +100,11 @@ class Comparison:
         earlier: Sequence[EarlierColumn],
         key: Collection[int] | None,
         is_same_table: bool = True,
+        encoding: str = "UTF8",
     ) -> None:
-        """Load one state of a table from COPY's text, in a transaction. `earlier` and `key` are of `members.sql`.
+        """Load one state of a table from COPY's text in the database's encoding.
+
+        `earlier` and `key` are of `members.sql`.
 
         Raises:
             Incomparable: the rows do not fit the live table.
@@ -101,11 +112,13 @@ class Comparison:
         matches = migration.match(table, earlier, is_same_table=is_same_table)
         migrated = migration.compare(table, earlier, matches)
         dropped = [f"d{then.number}" for then, now in zip(earlier, matches, strict=True) if not now]
-        copy = self.create(link, table, state, migrated, dropped)
         names = [f"c{now.number}" if now else f"d{then.number}" for then, now in zip(earlier, matches, strict=True)]
-        link.execute("SET LOCAL lc_monetary = 'C'; SET LOCAL xmloption = content; SET LOCAL array_nulls = on")
         try:
-            self._rows[copy] = copy_rows(link, f"COPY {copy} ({', '.join(names)}) FROM STDIN (FREEZE)", rows)
+            with link.transaction():
+                copy = self.create(link, table, state, migrated, dropped)
+                link.execute("".join(f"SET LOCAL {name} = '{value}';" for name, value in OF_VALUES.items()).encode())
+                statement = f"COPY {copy} ({', '.join(names)}) FROM STDIN (FREEZE, ENCODING '{encoding}')"
+                self._rows[copy] = copy_rows(link, statement, rows)
         except link.DataError as error:
             if not migrated.retyped:
                 raise
@@ -145,9 +158,9 @@ class Comparison:
             HaopError: a crash of the server has emptied a copy.
         """
         found = []
-        with link.transaction():
-            link.execute("SET LOCAL jit = off; SET LOCAL work_mem = '64MB'")
-            for number, (table, stem) in enumerate(zip(self._tables.values(), self._stems(), strict=True)):
+        link.execute("SET jit = off; SET work_mem = '64MB'")
+        for number, (table, stem) in enumerate(zip(self._tables.values(), self._stems(), strict=True)):
+            with link.transaction():
                 changes = Changes(
                     table=table,
                     schema=self.schema,
@@ -173,10 +186,9 @@ class Comparison:
     def hand_over(self, link: BoundedConnection, changes: Sequence[Changes]) -> None:
         """Give the schema to the owner of the tables. From here on, the superuser must not read the changes."""
         owner = identifier(changes[0].table.owner)
-        with link.transaction():
-            for each in changes:
-                link.execute(f"ALTER TABLE {each.relation()} OWNER TO {owner}".encode())
-            link.execute(f"ALTER SCHEMA {self.schema} OWNER TO {owner}".encode())
+        for each in changes:
+            link.execute(f"ALTER TABLE {each.relation()} OWNER TO {owner}".encode())
+        link.execute(f"ALTER SCHEMA {self.schema} OWNER TO {owner}".encode())
 
     def _copy(self, table: Table, state: str) -> str:
         return f"{self.schema}.{state}_{table.oid}"
@@ -184,7 +196,7 @@ class Comparison:
     def _stems(self) -> Iterator[str]:
         taken = set()
         for table in self._tables.values():
-            stem = table.name.encode()[:_STEM_BYTES].decode(errors="ignore")
+            stem = table.name.encode(errors="replace")[:_STEM_BYTES].decode(errors="ignore")
             while stem in taken:
                 stem = f"{stem}_{table.oid}"
             taken.add(stem)

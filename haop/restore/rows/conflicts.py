@@ -9,8 +9,11 @@ No condition joins two subqueries with OR: PostgreSQL could then not use a join,
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from haop.restore.rows.changes import Action, Changes, all_of, any_of, value
+from haop.restore.rows.parts import by_parent
 from haop.restore.rows.tables import ForeignKey, Index
 from haop.restore.tables.move_back_file import literal
+
+SKIPPED_PARENTS = "<the conflicts of a parent>"  # stands for the name of that table
 
 
 def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
@@ -92,12 +95,14 @@ def _broken_rules(changes: Changes) -> Iterator[str]:
 
 
 def among_rows(
-    everything: Mapping[int, Changes], restarted: Collection[int], created: Collection[int]
+    everything: Mapping[int, Changes], restarted: Collection[int], created: Collection[int], pending: Collection[int]
 ) -> Iterator[str]:
     """Yield the statements for the conflicts that depend on other rows; they are repeated until none finds a row.
 
-    They also fill the table `rewritten`.
+    They also fill the table `rewritten`. They leave out the foreign keys from and to the `pending` tables, which
+    another transaction is yet to change.
     """
+    parents = by_parent([*everything.values()])
     for changes in everything.values():
         yield from _broken_rules(changes)
     for changes in everything.values():
@@ -106,8 +111,11 @@ def among_rows(
             yield f"ANALYZE {changes.schema}.rewritten"
     for changes in everything.values():
         for key in keys_to_parents(changes):
-            yield from _missing_parents(changes, key, _members(key, everything), restarted, created)
-        for key in changes.table.children:
+            if key.parent_oid not in pending:
+                yield from _missing_parents(changes, key, parents.get(key.parent_oid, ()), restarted, created)
+        for key in _keys_of_children(changes):
+            if key.child_oid in pending:
+                continue
             if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE):
                 yield _staying_children(changes, key, everything.get(key.child_oid))
             if key.has_action:
@@ -117,10 +125,25 @@ def among_rows(
                 yield from _taken_keys(changes, index)
 
 
+def with_skipped_parent(changes: Changes, key: ForeignKey, parents: Sequence[Changes]) -> str:
+    """Return the statement for the rows that would refer to a row which an earlier transaction has skipped.
+
+    It has `SKIPPED_PARENTS` in place of that transaction's table of conflicts.
+    """
+    actions = ["'return'", "'replace'"]
+    if any(parent.may_update(_parent_columns(key)) for parent in parents):
+        actions.append("'update'")
+    is_skipped = f"p.{parents[0].table.free_name('haop_undo')} IN ({', '.join(actions)}) AND {_refers(key, 'p', 'c')}"
+    referring = changes.targets(changes.sets(_child_columns(key)))
+    rows = f"({referring}) AS c WHERE EXISTS (SELECT FROM {SKIPPED_PARENTS} AS p WHERE {is_skipped})"
+    reason = f"it refers to a skipped row of {key.parent}"
+    return _skip(changes, reason, f"c.{changes.row}", rows, _child_columns(key))
+
+
 def with_new_parent(changes: Changes, key: ForeignKey, is_new: str) -> str:
     """Return the query for the changes that would refer to a live row `p` which meets a condition."""
     referring = changes.targets(changes.sets(_child_columns(key)))
-    return f"SELECT c.{changes.row} FROM ({referring}) AS c WHERE EXISTS ({_live_parent(key)} AND {is_new})"
+    return f"SELECT c.{changes.row} FROM ({referring}) AS c WHERE {_has_parent(changes, key, is_new)}"
 
 
 def keys_to_parents(changes: Changes) -> list[ForeignKey]:
@@ -132,14 +155,20 @@ def neighbours(changes: Changes) -> Iterator[tuple[int, str]]:
     """Yield OID and name of the tables that the statements read because of this table's foreign keys."""
     for key in keys_to_parents(changes):
         yield key.parent_oid, key.parent
-    for key in changes.table.children:
-        if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE) or may_rewrite(changes):
+    can_rewrite = may_rewrite(changes)
+    for key in _keys_of_children(changes):
+        if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE) or can_rewrite:
             yield key.child_oid, key.child
 
 
 def may_rewrite(changes: Changes) -> bool:
     """Return whether a row of the table may have to be deleted and inserted, in place of an UPDATE."""
     return any(_rewrites(changes))
+
+
+def _keys_of_children(changes: Changes) -> Sequence[ForeignKey]:
+    """Return the foreign keys to a table; none if its rows only return, which no child can mind."""
+    return changes.table.children if changes.has(Action.UPDATE, Action.REMOVE, Action.REPLACE) else ()
 
 
 def _rewrites(changes: Changes) -> Iterator[str]:
@@ -208,7 +237,7 @@ def _missing_parents(
     if key.parent_root in created:
         yield skip(f"{key.parent} was created since, so its ids may mean other rows", referring)
     reason = f"the row of {key.parent} that it refers to is gone"
-    yield skip(reason, f"{referring} AND NOT EXISTS ({_live_parent(key)})")
+    yield skip(reason, f"{referring} AND NOT {_has_parent(changes, key)}")
     for parent in parents:
         if parent.may_take_away(columns):
             leaving = f"SELECT FROM {parent.with_live()} WHERE {_refers(key, 'l', 'c')} AND {_loses(parent, key)}"
@@ -304,16 +333,21 @@ def _collide(index: Index, left: str, right: str) -> str:
     return all_of(tests)
 
 
-def _live_parent(key: ForeignKey) -> str:
-    return f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {_refers(key, 'p', 'c')}"
+def _has_parent(changes: Changes, key: ForeignKey, condition: str = "true") -> str:
+    """Return the condition that the row `c` refers to a live row `p` which meets a condition."""
+    parent = f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {condition}"
+    if not key.has_many_partitions:
+        return f"EXISTS ({parent} AND {_refers(key, 'p', 'c')})"
+    # A query that is planned for one row locks only the partition of that row.
+    columns = [changes.table.column(name) for name in _child_columns(key)]
+    values = (f"$1[{place}]::{column.type}" for place, column in enumerate(columns, 1))
+    matches = all_of(term.test(f"p.{term.left}", value) for term, value in zip(key.terms, values, strict=True))
+    texts = ", ".join(f"c.{column.name}::text" for column in columns)
+    return f"{changes.schema}.finds({literal(f'SELECT EXISTS ({parent} AND {matches})')}, ARRAY[{texts}])"
 
 
 def _refers(key: ForeignKey, parent: str, child: str) -> str:
     return all_of(term.test(f"{parent}.{term.left}", f"{child}.{term.right}") for term in key.terms)
-
-
-def _members(key: ForeignKey, everything: Mapping[int, Changes]) -> list[Changes]:
-    return [everything[oid] for oid in key.members if oid in everything]
 
 
 def _parent_columns(key: ForeignKey) -> list[str]:

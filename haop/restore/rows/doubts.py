@@ -24,7 +24,7 @@ def rows_to_check(changes: Changes, oldest_xid: str, deletes: Mapping[int, str])
         return f"(({deletes_query(str(oid))}) = {literal(deletes.get(oid) or '')}) IS NOT TRUE"
 
     queries = [
-        with_new_parent(changes, key, f"age(p.xmin) {is_new} AND {has_lost(key.parent_root)}")
+        with_new_parent(changes, key, f"age(p.xmin) {is_new}") + f" AND {has_lost(key.parent_root)}"
         for key in keys_to_parents(changes)
     ]
     if changes.has(Action.UPDATE):

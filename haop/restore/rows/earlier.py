@@ -20,10 +20,10 @@ from haop.restore.rows.scope import Scope
 from haop.system import private_files
 
 _MARKS = """
-    SELECT nspname::text, d.xmin::text, description FROM pg_description AS d
+    SELECT concat_ws('.', nspname, nullif(relname, 'undone')), d.xmin::text, description FROM pg_description AS d
     JOIN pg_class AS c ON (classoid, objoid, objsubid) = (c.tableoid, c.oid, 0)
     JOIN pg_namespace AS n ON n.oid = relnamespace
-    WHERE relname = 'undone' AND nspname ~ '^restored_[0-9_]+$'"""
+    WHERE relname ~ '^undone(_[0-9]+)?$' AND nspname ~ '^restored_[0-9_]+$'"""
 _POSITION = "SELECT lsn::text, pg_walfile_name(lsn) FROM pg_current_wal_lsn() AS lsn"
 
 
@@ -56,7 +56,7 @@ def mark(scope: Scope) -> str:
 
 
 def marks(link: BoundedConnection) -> dict[str, Mark]:
-    """Return the marks that the database has, by schema."""
+    """Return the marks that the database has, by schema; that of an unfinished part, by schema and table."""
     return {schema: Mark(xid, text) for schema, xid, text in link.execute(_MARKS)}
 
 

@@ -3,14 +3,21 @@
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from haop.backup.identifiers import format_table_name
 from haop.clients.postgres.connection import query
+from haop.model.settings import OF_OUTPUT, OF_VALUES
 from haop.model.text import one_line
-from haop.restore.rows import conflicts, doubts, writes
+from haop.restore import apply
+from haop.restore.rows import conflicts, doubts, large_objects, writes
 from haop.restore.rows.changes import Action, Changes
+from haop.restore.rows.large_objects import LargeObjects
+from haop.restore.rows.parts import by_parent
 from haop.restore.rows.reuse import Position, Reuse
-from haop.restore.rows.tables import Description
+from haop.restore.rows.tables import checksum, checksum_query, oid_list
+from haop.restore.sql_file import INCOMPLETE
+from haop.restore.tables import scratch
 from haop.restore.tables.move_back_file import dollar_quote, frame_fields, literal, local_settings
 
 _FEW_ROWS = 5_000  # the changes have no index, so with more of them a nested loop could take for ever
@@ -31,91 +38,194 @@ FOREIGN_KEYS_ONLY = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """The tables that change in one transaction, and what it must find unchanged."""
+
+    changes: Sequence[Changes]
+    files: str  # the result of `files_query`, for which `reuse` holds
+    files_query: str
+    positions: Sequence[Position]  # the file refuses if a sequence is behind
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Undo:
     """The plan from which the file is written."""
 
     title: str
     schema: str
-    changes: Sequence[Changes]  # of the tables that have any
-    description: Description
+    parts: Sequence[Part]  # one, unless its locks would not fit into the lock table
     reuse: Reuse
-    files: str  # the result of `files_query`, for which `reuse` holds
-    files_query: str
-    positions: Sequence[Position]  # the file refuses if a sequence is behind
     oldest_xid: str  # `reuse` knows the work of all earlier transactions
     deletes: Mapping[int, str]  # of `reuse.deletes`, at that time
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
+    large_objects: LargeObjects | None = None
     first: Sequence[str] = ()  # statements that run before the search for conflicts
+    last: Sequence[str] = ()  # statements that run after all writes
     mark: str | None = None  # the comment by which `earlier.py` finds this undo
     undo_xids: Sequence[str] = ()  # of earlier undos of the same commits
 
+    @property
+    def changes(self) -> list[Changes]:
+        """The changes of the tables that have any."""
+        return [changes for part in self.parts for changes in part.changes]
 
-def render(undo: Undo, major: int) -> str:
-    """Return the SQL file for psql that takes back the changes."""
-    statements = _statements(undo, major, ":'skip_conflicts'", "\\gset")
-    fields = {"title": one_line(undo.title), "schema": undo.schema, "foreign_keys_only": FOREIGN_KEYS_ONLY}
-    return query("restore/rows/for_psql").format(transaction=statements, **fields)
+    @property
+    def transactions(self) -> str:
+        """In how many transactions the rows change, for a sentence."""
+        return "one transaction" if len(self.parts) == 1 else f"{len(self.parts):,} transactions"
+
+    def drop_statement(self, *, has_run: bool) -> str:
+        """Return the SQL with which the operator removes what the undo has stored."""
+        waiting = [self.large_objects.schema] if self.large_objects and not has_run else []
+        return scratch.drop_statement([self.schema, *waiting], has_many_tables=len(self.parts) > 1)
 
 
-def transaction(undo: Undo, major: int, *, skips_conflicts: bool) -> str:
-    """Return the statements of the file, without those for psql."""
-    return _statements(undo, major, str(skips_conflicts).lower(), ";")
+class Steps(NamedTuple):
+    """The transactions of an undo, in their order."""
+
+    trials: Sequence[str]  # they only look for conflicts; an undo of one transaction needs none
+    large_objects: Sequence[str]  # before the rows, so that an interruption leaves no row without its object
+    parts: Sequence[str]
 
 
-def _statements(undo: Undo, major: int, may_skip: str, keep_result: str) -> str:
-    changes, by_oid = undo.changes, {each.table.oid: each for each in undo.changes}
-    tables = ", ".join(f"ONLY {each.table.sql_name}" for each in changes)
+def render(undo: Undo, major: int, amiss: Sequence[str] | None) -> str:
+    """Return the SQL file for psql that takes back the changes.
+
+    It ends with an error if it meets a doubt, or if something is `amiss` already; with None, it never does.
+    """
+    found = _steps(undo, major, ":'skip_conflicts'", "OR :'is_stopped' AS is_stopped \\gset")
+    texts = [*found.trials, _stop(0, undo)] if found.trials else []
+    texts += found.large_objects
+    for number, transaction in enumerate(found.parts):
+        texts += transaction, _stop(number, undo)
+    if amiss is not None:
+        known = ", ".join(map(literal, amiss))
+        fields = {"schema": undo.schema, "incomplete": INCOMPLETE, "quote": dollar_quote(known, "body")}
+        texts.append(query("restore/rows/verdict_for_psql").format(doubts=known, **fields))
+    return query("restore/rows/for_psql").format(
+        title=one_line(undo.title),
+        schema=undo.schema,
+        transactions=undo.transactions,
+        encoding=apply.client_encoding(text := "\n".join(texts)),
+        steps=text,
+    )
+
+
+def steps(undo: Undo, major: int, *, skips_conflicts: bool) -> Steps:
+    """Return the transactions of the file, without the commands for psql."""
+    return _steps(undo, major, str(skips_conflicts).lower(), ";")
+
+
+def marker(undo: Undo, number: int) -> str:
+    """Return the name of the table whose existence shows that a part, counted from 0, is done."""
+    return "undone" if number == len(undo.parts) - 1 else f"undone_{number + 1}"
+
+
+def progress_made(undo: Undo, done: int) -> str:
+    """Return the end of the sentence about an undo that has stopped after so many parts."""
+    return f"only {done:,} of the undo's {undo.transactions} have run" if done else "nothing was undone"
+
+
+def _stop(done: int, undo: Undo) -> str:
+    fields = {"consequence": progress_made(undo, done).replace("'", "''"), "foreign_keys_only": FOREIGN_KEYS_ONLY}
+    return query("restore/rows/stop_for_psql").format(**fields)
+
+
+def _steps(undo: Undo, major: int, may_skip: str, keep_result: str) -> Steps:
+    def transactions(*, is_trial: bool) -> list[str]:
+        frame = {**frame_fields(undo.schema, undo.owner, "undo", may_skip), "keep_result": keep_result}
+        return [_transaction(undo, number, major, frame, is_trial=is_trial) for number in range(len(undo.parts))]
+
+    objects = [*large_objects.transactions(undo.large_objects, undo.owner, major)] if undo.large_objects else []
+    # A trial would need the columns that the first statements add.
+    needs_trials = len(undo.parts) + len(objects) > 1 and not undo.first
+    return Steps(transactions(is_trial=True) if needs_trials else [], objects, transactions(is_trial=False))
+
+
+def _transaction(undo: Undo, number: int, major: int, frame: Mapping[str, str], *, is_trial: bool) -> str:
+    part, is_last = undo.parts[number], number == len(undo.parts) - 1
+    changes, by_oid = part.changes, {each.table.oid: each for each in part.changes}
+    tables = [each.table for each in changes]
     losing = [each for each in changes if each.has(Action.UPDATE, Action.REMOVE, Action.REPLACE)]
     restarted, created = undo.reuse.restarted, undo.reuse.created
+    earlier = by_parent([each for before in undo.parts[:number] for each in before.changes])
+    first = [*(() if number else undo.first), *filter(None, map(writes.fill_new_columns, changes))]
+    if any(column.has_money and not column.stored_as for table in tables for column in table.columns):
+        first.insert(0, f"SET LOCAL lc_monetary = '{OF_VALUES['lc_monetary']}'")  # such values wait as text
+    own_conflicts = [_execute(text) for each in changes for text in conflicts.of_own_rows(each, restarted)]
+    own_conflicts += (line for each in changes for line in _skipped_parents(each, earlier, number))
+    further_conflicts = conflicts.among_rows(by_oid, restarted, created, earlier if is_trial else ())
+    mark = undo.mark and (undo.mark if is_last else json.dumps({**json.loads(undo.mark), "tables": []}))
     fields = {
+        **frame,
         "title": literal(undo.title),
-        "mark": literal(undo.mark) if undo.mark else "NULL",
+        "mark": literal(mark) if mark else "NULL",
         "schema": undo.schema,
-        **frame_fields(undo.schema, undo.owner, "undo", may_skip),
-        "keep_result": keep_result,
-        "settings": "\n".join(_settings(undo, major)),
+        "undone": marker(undo, number),
+        "is_trial": str(is_trial),
+        "is_last": str(is_last and not is_trial),
+        "unchanged": literal("nothing was changed" if is_trial or not number else progress_made(undo, number)),
+        "drop": literal(undo.drop_statement(has_run=True)),
         "search_path": literal(f"{undo.search_path}, pg_temp"),
-        "written": _numbers(each.table.oid for each in changes),
-        "losing_keys": _numbers(each.table.oid for each in losing),
-        "neighbours": _numbers(oid for each in changes for oid, _ in conflicts.neighbours(each)),
-        "lock": literal(f"LOCK TABLE {tables} IN EXCLUSIVE MODE"),
-        "checksum": undo.description.checksum,
-        "checksum_query": literal(undo.description.checksum_query),
-        "files": literal(undo.files),
-        "files_query": literal(undo.files_query),
-        "positions": literal(json.dumps([each._asdict() for each in undo.positions])),
-        "first": _block(1, map(_execute, [*undo.first, *filter(None, map(writes.fill_new_columns, changes))])),
-        "own_conflicts": _block(
-            1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each, restarted))
-        ),
-        "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, restarted, created))),
-        "reports": _block(1, (line for each in changes for line in _report(each))),
-        "doubts": _block(2, (line for each in changes for line in _warnings(each, undo))),
-        "writes": _block(2, _writes(changes)),
+        "written": oid_list(by_oid),
+        "losing_keys": oid_list(each.table.oid for each in losing),
+        "neighbours": oid_list(oid for each in changes for oid, _ in conflicts.neighbours(each)),
+        "lock": literal(f"LOCK TABLE {', '.join(f'ONLY {table.sql_name}' for table in tables)} IN EXCLUSIVE MODE"),
+        # The first statements change the definitions of all partitions.
+        "checksum": "NULL" if number and undo.first else literal(checksum(tables)),
+        "checksum_query": literal(checksum_query(tables)),
+        "files": literal(part.files),
+        "files_query": literal(part.files_query),
+        "positions": literal(json.dumps([each._asdict() for each in part.positions])),
+        "first": _block(1, map(_execute, first)),
+        "own_conflicts": _block(1, own_conflicts),
+        "further_conflicts": _block(2, map(_execute, further_conflicts)),
+        "reports": _block(1, (line for each in changes for line in _report(each, number))),
+        "doubts": "" if is_trial else _block(2, (line for each in changes for line in _warnings(each, undo))),
+        "writes": "" if is_trial else _block(2, [*_writes(changes), *map(_execute, undo.last if is_last else ())]),
     }
-    return query("restore/rows/undo").format(quote=dollar_quote("".join(fields.values()), "body"), **fields)
+    text = "".join(fields.values())
+    settings = "\n".join(_settings(undo, changes, major, apply.client_encoding(text)))
+    return query("restore/rows/undo").format(quote=dollar_quote(text, "body"), settings=settings, **fields)
 
 
-def _settings(undo: Undo, major: int) -> Iterator[str]:
+def _settings(undo: Undo, everything: Sequence[Changes], major: int, encoding: str) -> Iterator[str]:
     yield from local_settings(major)
-    yield "SET LOCAL work_mem = '64MB';"
-    if any(sum(each.counts.values()) > _FEW_ROWS for each in undo.changes):
+    yield f"SET LOCAL client_encoding = {encoding}; SET LOCAL work_mem = '64MB';"
+    yield from (f"SET LOCAL {name} = '{value}';" for name, value in OF_VALUES.items() if name != "lc_monetary")
+    if any(sum(changes.counts.values()) > _FEW_ROWS for changes in everything):
         yield "SET LOCAL enable_nestloop = off;"
+    if any(key.has_many_partitions for changes in everything for key in changes.table.parents):
+        yield "SET LOCAL plan_cache_mode = force_custom_plan;"  # else the check of that key would lock all partitions
     if not undo.needs_superuser:  # for event triggers; the path is safe only for the owner
         yield f"SET LOCAL search_path = {undo.search_path};"
 
 
-def _report(changes: Changes) -> Iterator[str]:
+def _skipped_parents(changes: Changes, earlier: Mapping[int, Sequence[Changes]], number: int) -> Iterator[str]:
+    """Yield the lines that skip the rows whose parents an earlier part has skipped."""
+    for key in conflicts.keys_to_parents(changes):
+        if parents := earlier.get(key.parent_oid):
+            statement = literal(conflicts.with_skipped_parent(changes, key, parents))
+            origin = f"$.of == {key.parent_oid} && $.part < {number}"
+            yield f"FOR statement IN SELECT replace({statement}, '{conflicts.SKIPPED_PARENTS}', oid::regclass::text)"
+            yield f"    FROM pg_class WHERE CASE WHEN relnamespace = '{changes.schema}'::text::regnamespace"
+            yield f"    AND relname ~ '_conflicts$' THEN obj_description(oid, 'pg_class')::jsonb @@ '{origin}' END"
+            yield "LOOP EXECUTE statement; END LOOP;"
+
+
+def _report(changes: Changes, number: int) -> Iterator[str]:
     """Yield the lines that replace the conflicts of an earlier run with those of this one, and that name them."""
     relation, shown = changes.relation("conflicts"), format_table_name((changes.schema, f"{changes.stem}_conflicts"))
+    origin = json.dumps({"part": number, "of": changes.table.referred_as})
     yield f"IF to_regclass({literal(relation)}) IS NOT NULL THEN {_execute(f'DROP TABLE {relation}')} END IF;"
-    yield f"EXECUTE {literal(writes.count_conflicts(changes))} INTO known;"
-    yield "IF known > 0 THEN"
+    yield f"EXECUTE {literal(writes.count_conflicts(changes))} INTO summary;"
+    yield "IF summary ->> 'rows' IS NOT NULL THEN"
     yield f"    {_execute(writes.keep_conflicts(changes))}"
-    yield f"    conflict_tables := conflict_tables || {literal(shown)}::text;"
-    yield f"    RAISE NOTICE '%: conflicts: %; see: TABLE %;', {literal(str(changes.table))}, known, {literal(shown)};"
+    yield f"    EXECUTE format('COMMENT ON TABLE %s IS %L', {literal(relation)}, summary || '{origin}');"
+    yield f"    RAISE NOTICE '%: conflicts: %; see: TABLE %;', {literal(str(changes.table))}, summary -> 'rows',"
+    yield f"        {literal(shown)};"
     yield "END IF;"
 
 
@@ -145,16 +255,14 @@ def _warning(changes: Changes, numbers: str, suffix: str, what: str, hint: str) 
 
 def _writes(everything: Sequence[Changes]) -> Iterator[str]:
     yield from map(_execute, filter(None, map(writes.keep_replaced, everything)))
+    names = ", ".join(f"'{name}'" for name in OF_OUTPUT if name != "TimeZone")  # the file keeps the session's zone
+    yield f"PERFORM set_config(name, reset_val, true) FROM pg_settings WHERE name IN ({names});"
     yield f"EXECUTE {literal(writes.write(everything))} INTO counts;"
     for place, changes in enumerate(everything):
         yield from map(_execute, writes.advance_sequences(changes))
         counts = ", ".join(f"counts[{3 * place + each}]" for each in (1, 2, 3))
         yield f"RAISE NOTICE '%: % returned, % changed back, % removed', {literal(str(changes.table))}, {counts};"
     yield _execute(f"DROP TABLE {', '.join(each.relation() for each in everything)}")
-
-
-def _numbers(oids: Iterable[int]) -> str:
-    return ", ".join(map(str, sorted({*oids})))
 
 
 def _block(depth: int, lines: Iterable[str]) -> str:

@@ -10,31 +10,37 @@ from typing import TypeAlias
 from haop.backup.changes import timescale
 from haop.backup.changes.names import record as record_names
 from haop.backup.records import TABLE_RESTORES
+from haop.backup.recovery import Recovery
 from haop.clients.postgres.connection import BoundedConnection, connected, query
 from haop.core.cluster import Cluster
 from haop.core.project.audit import audited
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.restore.checks import publications
+from haop.restore.checks import publications, room
 from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
-from haop.restore.rows import conflicts, file, large_objects, migration, reuse
+from haop.restore.rows import conflicts, dump, large_objects, migration, parts, reuse
 from haop.restore.rows.changes import Action, Changes
 from haop.restore.rows.comparison import Comparison, Incomparable
-from haop.restore.rows.file import Undo
+from haop.restore.rows.file import Part, Undo
+from haop.restore.rows.large_objects import LargeObjects
 from haop.restore.rows.reuse import Marks, Reuse
-from haop.restore.rows.tables import Description, Table, describe
+from haop.restore.rows.tables import Description, Table, describe, members
 from haop.restore.rows.work import Work
+from haop.restore.tables import scratch
 from haop.restore.tables.move_back import safe_schemas
-from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 _LOAD_SECONDS = 24 * 3600.0  # to compare large tables
+_OBJECT_COPIES = 3  # of a large object on the primary: in the undo's schema, in its place, and in the WAL
 _BESIDE = "restore it beside the present one: "
 _MAY_CREATE = "SELECT has_database_privilege(%s::name, current_database(), 'CREATE')"
+_LOCKS = """
+    SELECT current_setting('max_locks_per_transaction')::int
+        * (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)"""
 _SCHEMAS = "SELECT nspname FROM pg_namespace WHERE oid IN (SELECT extnamespace FROM pg_extension) ORDER BY 1"
 
 # Gets the live marks of the tables and their parents, and the tables in which live rows are known by key alone.
@@ -48,6 +54,7 @@ class Live:
     work: Work
     endpoint: Endpoint
     description: Description
+    recovery: Recovery | None = None  # to the state that returns
 
     @property
     def watched(self) -> set[int]:
@@ -57,7 +64,7 @@ class Live:
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """An undo that is ready to run."""
+    """An undo that is ready to run. Its schema is claimed, as `scratch.py` describes."""
 
     undo: Undo | None  # None: the tables are the same before and after
     file: Path
@@ -82,7 +89,7 @@ def examine(link: BoundedConnection, work: Work, checks: Preflight) -> Descripti
     Raises:
         Refused: rows cannot go back into these tables; the hint names the way that works.
     """
-    description = describe(link, work.tables)
+    description = describe(link, work.tables, _written_members(link, work))
     _require_comparable(work, description.tables)
     _require_one_owner(work, description.tables)
     _require_trust(link, work, description.tables[0].owner, [each.sql_name for each in description.tables])
@@ -98,10 +105,11 @@ def prepare(
     progress: Progress,
     *,
     first: Sequence[str] = (),
+    last: Sequence[str] = (),
     mark: str | None = None,
     undo_xids: Sequence[str] = (),
 ) -> Prepared:
-    """Create a new schema, let `fill` load both states, keep their differences, and write the file.
+    """Create a new schema, let `fill` load both states, keep their differences, and plan the file.
 
     No live table changes. `Undo` explains the last arguments.
 
@@ -119,19 +127,28 @@ def prepare(
         with progress.step("compare the rows"), session(cluster, live.endpoint, work.database) as link:
             record_names(cluster)  # else `haop backup changes` would list the drop of the copies as a mistake
             changes, undo = comparison.compare(link, work), None
-            remarks = [*_remarks(link, work, comparison, changes)]
+            gone = large_objects.find_gone(link, changes, comparison.unlinked)
             if changes:
                 comparison.hand_over(link, changes)
                 undo = _plan_file(cluster, link, live, changes, comparison, find_reuse=find_reuse)
-                undo = replace(undo, first=first, mark=mark, undo_xids=undo_xids)
-                private_files.ensure_folder(path.parent)
-                private_files.write(path, file.render(undo, cluster.project.spec.postgres))
+                undo = replace(undo, first=first, last=last, mark=mark, undo_xids=undo_xids)
             else:
-                link.execute(f"DROP SCHEMA {schema}".encode())
+                scratch.drop(cluster, link, schema)
+        if undo and gone and (objects := _load_large_objects(cluster, live, f"{schema}_1", gone, progress)):
+            undo = replace(undo, large_objects=objects, needs_superuser=True)
         rows = sum(count for each in changes for count in each.counts.values())
         outcome.detail = f"undo of {work.title} in {work.database} into {schema}, {rows} rows"
     record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
-    return Prepared(undo, path, remarks)
+    return Prepared(undo, path, [*_remarks(work, comparison, changes)])
+
+
+def _written_members(link: BoundedConnection, work: Work) -> set[int] | None:
+    """Return the written partitions that exist. A table that has lost all of them is described by another one."""
+    if work.written is None:
+        return None
+    roots = members(link, work.tables)
+    written = roots.keys() & work.written
+    return written | {*({root: oid for oid, root in roots.items()} | {roots[oid]: oid for oid in written}).values()}
 
 
 def _require_comparable(work: Work, tables: Sequence[Table]) -> None:
@@ -189,22 +206,20 @@ def _require_trust(link: BoundedConnection, work: Work, owner: str, tables: Iter
 def _new_schema(cluster: Cluster, live: Live, schema: str) -> Iterator[None]:
     """Create the restore's schema, and drop it if the block fails."""
     with session(cluster, live.endpoint, live.work.database) as link:
+        scratch.claim(cluster.project, live.work.database, schema)
         link.execute(f"CREATE SCHEMA {schema}".encode())
     try:
         yield
     except BaseException:
         with (
-            tolerated(f"the schema {schema} is left; drop it as the superuser"),
+            tolerated(f"the schema {schema} is left until the next restore, or haop up"),
             session(cluster, live.endpoint, live.work.database) as link,
         ):
-            record_names(cluster)  # so that the drop is known as haop's own
-            link.execute(f"SET lock_timeout = '60s'; DROP SCHEMA IF EXISTS {schema} CASCADE".encode())
+            scratch.drop(cluster, link, schema)
         raise
 
 
-def _remarks(
-    link: BoundedConnection, work: Work, comparison: Comparison, changes: Sequence[Changes]
-) -> Iterator[Remark]:
+def _remarks(work: Work, comparison: Comparison, changes: Sequence[Changes]) -> Iterator[Remark]:
     if comparison.gone:
         gone = ", ".join(sorted(comparison.gone))
         message = f"{gone} was dropped or detached since, so its rows are not part of the undo"
@@ -213,8 +228,32 @@ def _remarks(
     for table, migrated in comparison.migrations():
         hint = "for the rows as they were: " + work.table_restore([work.tables[table.root]])
         yield from migration.remarks(table, migrated, hint, has_returning_rows=table.oid in returning)
-    for each in changes:
-        yield from large_objects.lost(link, each, work)
+    if comparison.unlinked and not changes:
+        message = (
+            f"the large objects that {work.title} unlinked do not return without rows: {len(comparison.unlinked):,}"
+        )
+        hint = "read each with lo_get in a copy, and write it here with lo_from_bytea; for the copy: " + work.copy
+        yield Remark(Verdict.MISSING, message, hint)
+
+
+def _load_large_objects(
+    cluster: Cluster, live: Live, schema: str, ids: Sequence[int], progress: Progress
+) -> LargeObjects | None:
+    """Recover the earlier state once more, and load those of these large objects that it has into a new schema."""
+    database = live.work.database
+    if not live.recovery:
+        return None
+    for first in range(0, len(ids), large_objects.PER_RECOVERY):
+        script = dump.of_large_objects(ids[first : first + large_objects.PER_RECOVERY])
+        with (
+            progress.step("recover the large objects") as say,
+            dump.recovered(live.recovery, database, script, say) as printed,
+        ):
+            room.for_rows(cluster, _OBJECT_COPIES * printed.manifest.size)
+            with session(cluster, live.endpoint, database) as link:
+                large_objects.load(link, schema, printed)
+    with session(cluster, live.endpoint, database) as link:
+        return large_objects.loaded(link, schema)
 
 
 def _plan_file(
@@ -228,16 +267,13 @@ def _plan_file(
 ) -> Undo:
     spec, work, owner = cluster.project.spec, live.work, changes[0].table.owner
     _require_trust(link, work, owner, {name for each in changes for _, name in conflicts.neighbours(each)})
-    watched = live.watched | {each.table.oid for each in changes}  # an inheritance child has its own files
-    watching, positions = reuse.files_query(watched), reuse.positions(link, watched, owner)
-    ((files,),) = link.execute(watching.encode())
-    ((steps,),) = link.execute(reuse.steps_query(live.watched).encode())
+    ((locks,),) = link.execute(_LOCKS)
+    planned = [_plan_part(link, part, owner) for part in parts.split(changes, locks)]
+    marks = reuse.live_marks(link, live.watched)
     ((oldest_xid,),) = link.execute("SELECT pg_snapshot_xmin(pg_current_snapshot())::xid::text")
-    deletes = reuse.deletes(link, watched)
+    deletes = reuse.deletes(link, _watched(changes))
     matched = {key.parent_root for each in changes for key in conflicts.keys_to_parents(each)}
     matched |= {each.table.root for each in changes if each.has(Action.UPDATE)}
-    of_watched = reuse.parse_marks(files, steps)
-    marks = {oid: of_watched[oid] for oid in live.watched & of_watched.keys()}
     ((may_create,),) = link.execute(_MAY_CREATE, [owner])
     declared = {(database.name, database.owner) for database in spec.all_databases}
     can_log_in = spec.deployment.manages_nodes and (work.database, owner) in declared
@@ -246,16 +282,25 @@ def _plan_file(
     return Undo(
         title=work.title,
         schema=comparison.schema,
-        changes=changes,
-        description=live.description,
+        parts=planned,
         # The last use of the connection: reading the WAL may take so long that it is lost.
         reuse=find_reuse(link, comparison, marks, matched),
-        files=files,
-        files_query=watching,
-        positions=positions,
         oldest_xid=oldest_xid,
         deletes=deletes,
         owner=owner,
         needs_superuser=not (can_log_in and may_create),
         search_path=search_path,
     )
+
+
+def _plan_part(link: BoundedConnection, changes: Sequence[Changes], owner: str) -> Part:
+    watched = _watched(changes)
+    watching, positions = reuse.files_query(watched), reuse.positions(link, watched, owner)
+    ((files,),) = link.execute(watching.encode())
+    return Part(changes=changes, files=files, files_query=watching, positions=positions)
+
+
+def _watched(changes: Sequence[Changes]) -> set[int]:
+    """Return the OIDs of the changed tables, of their roots and of their parents. A child has its own files."""
+    tables = [each.table for each in changes]
+    return {oid for table in tables for oid in (table.oid, table.root, *(key.parent_root for key in table.parents))}

@@ -3,7 +3,6 @@
 import shlex
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from dataclasses import dataclass, replace
 
 from haop.backup.changes import listing
@@ -18,9 +17,9 @@ from haop.model.lsn import Lsn
 from haop.restore.checks import deployment, room, snapshot
 from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
-from haop.restore.rows import earlier, large_objects, nearby, reuse, scope
+from haop.restore.rows import dump, earlier, nearby, reuse, scope
 from haop.restore.rows.changes import Action
-from haop.restore.rows.comparison import Comparison, dump_script
+from haop.restore.rows.comparison import Comparison
 from haop.restore.rows.earlier import EarlierUndo
 from haop.restore.rows.file import Undo
 from haop.restore.rows.nearby import Nearby
@@ -29,7 +28,6 @@ from haop.restore.rows.reuse import Marks, Reuse
 from haop.restore.rows.scope import Request, Scope
 from haop.restore.rows.tables import Table
 from haop.restore.tables import successors
-from haop.restore.tables.manifest import TableDump
 from haop.restore.tables.restore import destination
 from haop.restore.tables.selection import TableSelection
 from haop.system.progress import NO_PROGRESS, Progress
@@ -58,8 +56,6 @@ class Plan:
     def doubts(self) -> Iterator[Remark]:
         """Yield what belongs to the mistake, or may, and will not return."""
         yield from self.nearby.remarks(self.scope)
-        if self.scope.unlinked:
-            yield large_objects.unlinked(self.scope.unlinked, self.scope)
         if parts := ", ".join(self.scope.lost_parts):
             message = f"the undo does not bring back the views, constraints, indexes or triggers: {parts}"
             yield Remark(Verdict.MISSING, message, f"look up their definitions in a copy: {self.scope.copy}")
@@ -100,7 +96,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
     checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, before))
     undos = earlier.find(chosen, {**earlier.recorded(cluster.project, before.repository.history), **marks})
-    live = Live(work=chosen, endpoint=endpoint, description=description)
+    live = Live(work=chosen, endpoint=endpoint, description=description, recovery=before)
     return Plan(scope=chosen, live=live, size=size, before=before, after=after, nearby=beside, earlier=undos)
 
 
@@ -164,16 +160,20 @@ def _load(
 ) -> None:
     chosen, recovery = plan.scope, plan.before if state == "before" else plan.after
     commit = chosen.commits.first if state == "before" else chosen.commits.last
-    script = dump_script(chosen.with_earlier_oids(chosen.tables), chosen.with_earlier_oids(plan.live.watched))
+    script = dump.of_tables(
+        chosen.with_earlier_oids(chosen.tables),
+        None if chosen.written is None else chosen.with_earlier_oids(chosen.written),
+        chosen.with_earlier_oids(plan.live.watched),
+        lists_large_objects=bool(chosen.unlinked),
+    )
     with (
         progress.step(f"recover the tables as they were {state} {commit}") as say,
-        closing(recovery.run(say, "table", chosen.database, comparison.schema, "{}", script)) as pieces,
+        dump.recovered(recovery, chosen.database, script, say) as printed,
     ):
-        dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
         copies = 2 if state == "before" else 1  # that are yet to be loaded
-        checks.run(Check.ROOM, lambda: room.for_rows(cluster, copies * dump.manifest.size))
+        checks.run(Check.ROOM, lambda: room.for_rows(cluster, copies * printed.manifest.size))
         with session(cluster, plan.live.endpoint, chosen.database) as link:
-            comparison.load(link, dump, state, {oid: each.oid for oid, each in chosen.successors.items()})
+            comparison.load(link, printed, state, {oid: each.oid for oid, each in chosen.successors.items()})
 
 
 def _staying(chosen: Scope, prepared: Prepared) -> Iterator[Remark]:

@@ -16,10 +16,11 @@ from haop.clients.postgres.connection import BoundedConnection, query
 from haop.core.cluster import Cluster
 from haop.model.lsn import Lsn
 from haop.restore.rows.scope import Scope
-from haop.restore.rows.tables import members_query
+from haop.restore.rows.tables import members, oid_list
 from haop.system.progress import Progress
 
 _LOGGED_AHEAD = 32  # a recovered sequence is up to so many steps ahead; SEQ_LOG_VALS in PostgreSQL's sequence.c
+_TABLES_AT_ONCE = 200
 _MARGIN = timedelta(seconds=5)  # the times of commits are not strictly in the order of the WAL
 _LOSSES = {Kind.DELETED, Kind.TRUNCATED, Kind.DROPPED, Kind.DROPPED_CHUNKS}
 _NAMES = """
@@ -74,12 +75,23 @@ class Reuse:
 
 def files_query(tables: Collection[int]) -> str:
     """Return the query for the files of these tables and of their sequences."""
-    return query("restore/rows/files").format(tables=", ".join(map(str, tables)), sequences=_sequences_query())
+    fields = {"partitions": _partitions_query("pg_class.oid"), "sequences": _sequences_query()}
+    return query("restore/rows/files").format(tables=oid_list(tables), **fields)
 
 
 def steps_query(tables: Collection[int]) -> str:
     """Return the query for the positions of these tables' sequences."""
-    return query("restore/rows/sequences").format(tables=", ".join(map(str, tables)), sequences=_sequences_query())
+    return query("restore/rows/sequences").format(tables=oid_list(tables), sequences=_sequences_query())
+
+
+def live_marks(link: BoundedConnection, tables: Collection[int]) -> dict[int, Marks]:
+    """Return the marks of live tables. Reading a sequence locks it, so each statement reads only some."""
+    ((files,),) = link.execute(files_query(tables).encode())
+    oids, steps = [*tables], {}
+    for first in range(0, len(oids), _TABLES_AT_ONCE):
+        ((text,),) = link.execute(steps_query(oids[first : first + _TABLES_AT_ONCE]).encode())
+        steps |= json.loads(text)
+    return parse_marks(files, json.dumps(steps))
 
 
 def positions(link: BoundedConnection, tables: Collection[int], role: str) -> list[Position]:
@@ -100,7 +112,7 @@ def deletes_query(oid: str) -> str:
         "SELECT concat_ws(' ', sum(pg_stat_get_tuples_deleted(relid)), extract(epoch FROM pg_postmaster_start_time()),"
         " extract(epoch FROM pg_stat_get_db_stat_reset_time("
         "(SELECT oid FROM pg_database WHERE datname = current_database()))))"
-        f" FROM (SELECT {oid}::oid UNION SELECT relid FROM pg_partition_tree({oid}::oid)) AS tree (relid)"
+        f" FROM (\n{_partitions_query(oid)}) AS tree"
         " HAVING current_setting('track_counts')::boolean"
     )
 
@@ -109,6 +121,10 @@ def deletes(link: BoundedConnection, tables: Collection[int]) -> dict[int, str]:
     """Return the results of `deletes_query` by table."""
     statement = f"SELECT whole::bigint, ({deletes_query('whole')}) FROM unnest(%s::oid[]) AS whole"
     return dict(link.execute(statement.encode(), [[*tables]]).fetchall())
+
+
+def _partitions_query(oid: str) -> str:
+    return query("restore/rows/partitions").format(table=oid)
 
 
 def _sequences_query() -> str:
@@ -160,7 +176,7 @@ def _losses(
     progress: Progress,
 ) -> Iterable[tuple[int, bool]]:
     """Return the tables that may have lost rows which the undo does not bring back, and whether they lost all."""
-    roots = {oid: root for oid, root, *_ in link.execute(members_query(names).encode())} | {oid: oid for oid in names}
+    roots = members(link, names) | {oid: oid for oid in names}
     roots |= {oid: scope.live_oid(oid) for oid in scope.with_earlier_oids(names)}
     intact = {oid for oid, each in scope.successors.items() if each.stop >= before}  # with all rows of that state
     wanted = Query(since=scope.began - _MARGIN, database=scope.database, tables=[*names.values()])

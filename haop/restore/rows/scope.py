@@ -92,6 +92,7 @@ class Scope(Work):
         return replace(
             scope,
             tables=live(self.tables),
+            written=None if self.written is None else {*map(scope.live_oid, self.written)},
             renewed={*map(scope.live_oid, self.renewed)},
             doubtful={*map(scope.live_oid, self.doubtful)},
             staying=live(self.staying),
@@ -123,6 +124,7 @@ class _Sieve:
         self.staying: dict[tuple[str | None, int | None], set[Kind]] = defaultdict(set)
         self.ended: datetime | None = None
         self.unlinked = Counter[str | None]()  # large objects, by database
+        self.written: dict[str | None, set[int | None]] = defaultdict(set)  # by database; None: an unknown table
 
     def passing(self, transactions: Iterable[Transaction]) -> Iterator[Transaction]:
         request = self._request
@@ -139,6 +141,9 @@ class _Sieve:
                     self.staying[each.database, change.oid].add(change.kind)
                 continue
             self.ended = each.time
+            # The changes of a commit share their collections, which may have thousands of OIDs.
+            shared = {id(change.written): change.written for change in each.changes}
+            self.written[each.database].update((change.oid for change in each.changes), *shared.values())
             for change in losses:
                 self.deleted[each.database, change.oid] += change.rows or 1
             if request.only_deletes:  # all of them are the mistake, however small
@@ -197,6 +202,7 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
         kinds[effect.oid].add(effect.kind)
     emptied = {oid for oid, found in kinds.items() if found & {Kind.DELETED, Kind.TRUNCATED, Kind.DROPPED}}
     staying = {oid: sieve.staying[database, oid] for oid in rows if oid and (database, oid) in sieve.staying}
+    written = {oid for oid in sieve.written[database] if oid}
     scope = Scope(
         title=str(request.commits),
         before=request.commits.first,
@@ -211,6 +217,7 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
         database=database,
         is_default_database=database == default_database,
         tables={oid: names[oid] for oid in rows if oid},
+        written=written if written == sieve.written[database] else None,
         renewed={oid for oid in rows if oid and _is_renewed(kinds[oid])},
         doubtful={oid for oid in rows if oid and _is_doubtful(kinds[oid])},
         emptied_others={oid: names[oid] for oid in emptied - rows if oid},

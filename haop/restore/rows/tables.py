@@ -2,12 +2,16 @@
 
 import hashlib
 import json
-from collections.abc import Collection, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Any, NamedTuple
 
 from haop.backup.identifiers import format_table_name
 from haop.clients.postgres.connection import BoundedConnection, query
+
+_OIDS_PER_LINE = 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,6 +30,7 @@ class Column:
     # For a row that is older than the column. It is the value that ADD COLUMN gave the other rows, if PostgreSQL still
     # knows that: Django drops the default right afterwards.
     default: str | None = None
+    has_money: bool = False  # at any depth of its type
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,9 +78,10 @@ class ForeignKey:
     parent_oid: int
     parent_root: int
     is_partitioned: bool  # the parent
-    members: Sequence[int]  # the tables of the undo that have rows of the parent
+    has_many_partitions: bool  # the parent; a join with it would lock them all
     has_action: bool  # anything but NO ACTION
     terms: Sequence[Term]
+    digest: str
 
 
 class Counter(NamedTuple):
@@ -98,12 +104,15 @@ class Table:
     name: str
     sql_name: str
     owner: str
+    encoding: str  # of its database, and so of its rows on their way
     columns: Sequence[Column]
     indexes: Sequence[Index]
     checks: Sequence[tuple[str, str, Sequence[str]]]  # name, expression and columns
     parents: Sequence[ForeignKey]
     children: Sequence[ForeignKey]
     sequences: Sequence[Counter]
+    referred_as: Sequence[int]  # in foreign keys: its own OID, and those of the partitioned tables above it
+    digest: str
 
     def __str__(self) -> str:
         return format_table_name((self.schema, self.name))
@@ -128,6 +137,17 @@ class Table:
         """The columns that are not generated."""
         return [each for each in self.columns if not each.generated]
 
+    def decode(self, value: bytes) -> str:
+        """Return the characters of a value. Those that are unknown are replaced, so this is only for display."""
+        try:
+            return value.decode(self.encoding.replace("WIN", "cp").replace("KOI8", "koi8_"), errors="replace")
+        except LookupError:  # such as SQL_ASCII
+            return value.decode(errors="replace")
+
+    def root_name(self, earlier_names: Mapping[int, str]) -> str:
+        """Return the name of its root: the live one if it is its own root, which may have been renamed."""
+        return str(self) if self.oid == self.root else earlier_names[self.root]
+
     def column(self, name: str) -> Column:
         """Return the column with that quoted name."""
         return next(each for each in self.columns if each.name == name)
@@ -141,34 +161,66 @@ class Table:
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """The tables, and how the file of the undo finds out that they have not changed."""
+    """The tables that have the rows of some tables."""
 
     tables: Sequence[Table]
-    checksum: str
-    checksum_query: str
 
 
-def members_query(roots: Collection[int]) -> str:
-    """Return the query for the tables that have the rows of these tables."""
-    return query("restore/rows/members").format(roots=", ".join(map(str, sorted(roots))))
+def oid_list(oids: Iterable[int]) -> str:
+    """Return OIDs for an SQL array, in lines that are short enough to be arguments of a program."""
+    words = [*map(str, sorted({*oids}))]
+    return ",\n".join(", ".join(words[at : at + _OIDS_PER_LINE]) for at in range(0, len(words), _OIDS_PER_LINE))
 
 
-def describe(link: BoundedConnection, roots: Collection[int]) -> Description:
-    """Describe the tables that have the rows of these tables; a table that was dropped has none."""
-    sequences = query("restore/rows/table_sequences")
-    statement = query("restore/rows/tables").format(members=members_query(roots), sequences=sequences)
+def members_query(roots: Collection[int], only: Collection[int] | None = None) -> str:
+    """Return the query for the tables that have the rows of these tables, or for `only` some of them."""
+    is_wanted = "true" if only is None else f"oid = ANY (ARRAY[{oid_list(only)}]::oid[])"
+    return query("restore/rows/members").format(roots=oid_list(roots), is_wanted=is_wanted)
+
+
+def members(link: BoundedConnection, roots: Collection[int]) -> dict[int, int]:
+    """Return the OIDs of the tables that have the rows of these tables, each with that of its root."""
+    return dict(link.execute(f"SELECT oid::bigint, root::bigint FROM (\n{members_query(roots)}) AS found".encode()))
+
+
+def describe(link: BoundedConnection, roots: Collection[int], only: Collection[int] | None = None) -> Description:
+    """Describe the tables that have the rows of these tables, or `only` some; a table that was dropped has none."""
     link.execute("SET jit = off")
-    ((text,),) = link.execute(statement.encode())
-    return Description(
-        [*map(_table, json.loads(text))],
-        hashlib.sha256(text.encode()).hexdigest(),
-        f"SELECT encode(sha256(convert_to(description, 'UTF8')), 'hex') FROM (\n{statement}) AS described",
-    )
+    tables, by_child, by_parent = [], defaultdict[int, list[ForeignKey]](list), defaultdict[int, list[ForeignKey]](list)
+    for is_key, text, digest in link.execute(_description_query(roots, only).encode()):
+        fields = {**json.loads(text.decode(errors="surrogateescape")), "digest": digest}
+        if is_key:
+            key = ForeignKey(**_with_terms(fields))
+            by_child[key.child_oid].append(key)
+            by_parent[key.parent_oid].append(key)
+        else:
+            tables.append(fields)
+    for fields in tables:
+        fields["columns"] = [Column(**column) for column in fields["columns"]]
+        fields["indexes"] = [Index(**_with_terms(index)) for index in fields["indexes"]]
+        fields["sequences"] = [*map(Counter._make, fields["sequences"])]
+        fields["parents"] = by_child[fields["oid"]]
+        fields["children"] = [*chain.from_iterable(by_parent[oid] for oid in fields["referred_as"])]
+    return Description([Table(**fields) for fields in tables])
 
 
-def _table(found: dict[str, Any]) -> Table:
-    for each in (*found["indexes"], *found["parents"], *found["children"]):
-        each["terms"] = [Term(**term) for term in each["terms"]]
-    for name, kind in (("columns", Column), ("indexes", Index), ("parents", ForeignKey), ("children", ForeignKey)):
-        found[name] = [kind(**each) for each in found[name]]
-    return Table(**{**found, "sequences": [*map(Counter._make, found["sequences"])]})
+def checksum(tables: Iterable[Table]) -> str:
+    """Return the result that `checksum_query` has as long as the definitions of these tables stay the same."""
+    digests = {part.digest for table in tables for part in (table, *table.parents, *table.children)}
+    return hashlib.sha256("".join(sorted(digests)).encode()).hexdigest()
+
+
+def checksum_query(tables: Sequence[Table]) -> str:
+    """Return the query for a checksum of the live definitions of these tables."""
+    described = _description_query({table.root for table in tables}, {table.oid for table in tables})
+    digests = """coalesce(string_agg(digest, '' ORDER BY digest COLLATE "C"), '')"""
+    return f"SELECT encode(sha256(convert_to({digests}, 'UTF8')), 'hex') FROM (\n{described}) AS described"
+
+
+def _description_query(roots: Collection[int], only: Collection[int] | None) -> str:
+    sequences = query("restore/rows/table_sequences")
+    return query("restore/rows/tables").format(members=members_query(roots, only), sequences=sequences)
+
+
+def _with_terms(fields: dict[str, Any]) -> dict[str, Any]:
+    return {**fields, "terms": [Term(**term) for term in fields["terms"]]}

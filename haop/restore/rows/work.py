@@ -25,6 +25,8 @@ class Work:
     database: str
     is_default_database: bool
     tables: Mapping[int, str]  # by OID, with the names that they had then
+    # The OIDs of their partitions and children that may have rows to take back; others count for nothing. None: all.
+    written: Collection[int] | None = None
     before: Commit | str  # the state that returns: that before a commit, or at a value of --to-time
     renewed: Collection[int] = ()  # a key that is there before and after belongs to two different rows
     doubtful: Collection[int] = ()  # the renewed tables in which such a key may also belong to one updated row

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from haop.restore.rows import conflicts
-from haop.restore.rows.changes import ROWS_PER_TABLE, Action, Changes, any_of, value
+from haop.restore.rows.changes import ROWS_PER_TABLE, TIMES, Action, Changes, any_of, same_bytes, value
 from haop.restore.tables.move_back_file import literal
 
 
@@ -25,9 +25,27 @@ def fill_new_columns(changes: Changes) -> str | None:
 
 
 def count_conflicts(changes: Changes) -> str:
-    """Return the query for the number of a table's conflicts."""
+    """Return the query for a table's conflicts as JSON: their number, how many are a loss, and the number by reason.
+
+    A row is no loss if it only keeps times that later work has moved on, such as updated_at.
+    """
     first = changes.number * ROWS_PER_TABLE
-    return f"SELECT count(*) FROM {_conflicts(changes)} WHERE n BETWEEN {first} AND {first + ROWS_PER_TABLE - 1}"
+    later_times = [
+        f"CASE WHEN l.{column.name} > x.a{column.number} AND l.{column.name} < now() + '1 day' THEN {place} END"
+        for place, column in enumerate(changes.table.stored, 1)
+        if column.name in changes.updated and column.stored_as in TIMES
+    ]
+    is_harmless = "false"
+    if later_times and changes.has(Action.UPDATE):
+        is_harmless = (
+            f"n IN (SELECT x.n FROM {changes.with_live()} WHERE x.action = 'update' AND {changes.active()}"
+            f" AND x.kept <> '{{}}' AND x.kept <@ ARRAY[{', '.join(later_times)}])"
+        )
+    return (
+        "SELECT jsonb_build_object('rows', sum(rows), 'lost', sum(lost), 'reasons', jsonb_object_agg(reason, rows))"
+        f" FROM (SELECT reason, count(*) AS rows, count(*) FILTER (WHERE NOT ({is_harmless})) AS lost"
+        f" FROM {_conflicts(changes)} WHERE n BETWEEN {first} AND {first + ROWS_PER_TABLE - 1} GROUP BY 1) AS counted"
+    )
 
 
 def keep_conflicts(changes: Changes) -> str:
@@ -159,7 +177,7 @@ def _insert(changes: Changes, earlier: str) -> str | None:
 def _differs(changes: Changes) -> str:
     """Return the condition that the undo has a value to write into the live row."""
     differs = any_of(
-        f"{changes.sets([each.name])} AND NOT {changes.is_as('b', [each])}"
+        f"{changes.sets([each.name])} AND NOT {same_bytes(each, f'l.{each.name}', value(each, 'b'))}"
         for each in changes.table.writable
         if each.name in changes.updated
     )

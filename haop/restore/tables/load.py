@@ -20,6 +20,8 @@ _ROLE_SECONDS = 600.0  # to reassign or drop thousands of tables
 
 _LOAD_SECONDS = 24 * 3600.0  # to build the indexes of a large table
 _EMPTY_PATH = b"SELECT pg_catalog.set_config('search_path', '', false);"  # in the head of what pg_dump writes
+# The server would convert the database's name to that database's encoding, in which the name need not be stored.
+_ON_THIS_DATABASE = "DO $$ BEGIN EXECUTE format('{} ON DATABASE %I {} {{role}}', current_database()); END $$"
 _LOGGED = """
     SELECT nspname, relname FROM pg_catalog.pg_class JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace
     WHERE nspname = ANY (%s) AND relkind = 'r' AND relpersistence = 'p'"""
@@ -76,7 +78,7 @@ def temporary_loader(
         owner = owner or former_owner(manifest, superuser)
         link.execute("SET LOCAL log_statement = none; SET LOCAL log_min_error_statement = panic")
         link.execute(sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}").format(role, scram.verifier(password)))
-        link.execute(sql.SQL("GRANT CONNECT, CREATE ON DATABASE {} TO {}").format(sql.Identifier(admin.database), role))
+        link.execute(sql.SQL(_ON_THIS_DATABASE.format("GRANT CONNECT, CREATE", "TO")).format(role=role))
         if group:
             link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(group), role))
         if owner and not _reaches_superuser(link, owner):
@@ -99,9 +101,8 @@ def temporary_loader(
             owner,
         )
     else:
-        _clean_up_role(
-            endpoint, admin, name, "ALTER ROLE {role} NOLOGIN PASSWORD NULL; REVOKE ALL ON DATABASE {here} FROM {role}"
-        )
+        revoke = _ON_THIS_DATABASE.format("REVOKE ALL", "FROM")
+        _clean_up_role(endpoint, admin, name, "ALTER ROLE {role} NOLOGIN PASSWORD NULL; " + revoke)
 
 
 def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
@@ -319,7 +320,7 @@ def _reaches_superuser(link: BoundedConnection, role: str) -> bool:
 
 def _clean_up_role(endpoint: Endpoint, admin: Login, name: str, statements: str, new_owner: str = "") -> None:
     """Terminate the role's sessions, which may hold locks, and run the statements in one transaction."""
-    names = {"role": name, "new_owner": new_owner or name, "here": admin.database}
+    names = {"role": name, "new_owner": new_owner or name}
     try:
         with connected(endpoint, admin, answer_seconds=_ROLE_SECONDS) as link:
             link.execute("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = %s", [name])

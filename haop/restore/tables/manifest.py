@@ -211,7 +211,9 @@ class Names:
 
 
 def has_database(link: BoundedConnection, name: str) -> bool:
-    return bool(link.execute("SELECT 1 FROM pg_database WHERE datname::text = %s", [name]).fetchone())
+    """Return whether a login finds a database by this name, which the server then compares without conversion."""
+    statement = "SELECT 1 FROM pg_database WHERE convert_to(datname, getdatabaseencoding()) = %s"
+    return bool(link.execute(statement, [name.encode()]).fetchone())
 
 
 def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], user: str) -> list[str]:
@@ -231,7 +233,7 @@ def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | N
     first, *rest = (query(f"restore/tables/{name}") for name in _SCRIPTS)
     script = "\n".join([first, f"CREATE TEMP TABLE fingerprints AS\n{definitions};", *rest])
     return [
-        json.dumps(selection),
+        json.dumps(selection, ensure_ascii=False),  # a database in SQL_ASCII cannot read the escapes
         script,
         *(" ".join(fingerprints[at : at + step]) for at in range(0, len(fingerprints), step)),
     ]

@@ -25,7 +25,7 @@ from haop.model.service import Endpoint
 from haop.restore.checks import deployment, publications, room
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
-from haop.restore.tables import load, move_back, move_back_file, originals, successors
+from haop.restore.tables import load, move_back, move_back_file, originals, scratch, successors
 from haop.restore.tables.load import Loaded, Loader
 from haop.restore.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
 from haop.restore.tables.move_back import MoveBack
@@ -144,7 +144,7 @@ def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progre
     admin = replace(cluster.accounts.admin, database=selection.database)
     spec, is_latest = cluster.project.spec, not (recovery.route.time or recovery.route.lsn)
     role = _declared_role(spec, selection)
-    login, session = _login(cluster, selection.database, role or spec.owner), settings.session_settings(spec.postgres)
+    login, session = _login(cluster, selection.database, role or spec.owner), settings.load_settings(spec.postgres)
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
         as_application = role is not None and not load.roles(link).get(role)
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
@@ -160,6 +160,8 @@ def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progre
             dump = TableDump(pieces)  # that may take hours, and a connection that is idle for so long may be lost
             needed = room.for_load(dump.manifest.size, is_rewritten=bool(published))
             checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))
+            scratch.claim(cluster.project, selection.database, new)
+            cleanup.callback(scratch.release, cluster.project, new)
             with (
                 nullcontext(Loader(replace(login, session=session), login.user))
                 if login and as_application

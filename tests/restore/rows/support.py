@@ -35,7 +35,7 @@ class Database:
     def commit(self, statements):
         """Run statements like `write`, and return the position of their commit."""
         self.sql("CREATE EXTENSION IF NOT EXISTS pg_walinspect SCHEMA public", "postgres")
-        ((start,),) = self.sql("SELECT pg_current_wal_flush_lsn()::text")
+        ((start,),) = self.sql("SELECT pg_current_wal_flush_lsn()::text", "postgres")
         self.write(f"{statements}; SELECT pg_logical_emit_message(true, 'mistake', '')")
         records = f"public.pg_get_wal_records_info('{start}', pg_current_wal_flush_lsn())"
         ((position,),) = self.sql(

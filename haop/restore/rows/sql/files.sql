@@ -1,8 +1,8 @@
 -- The files of these tables and those of their sequences, as a JSON object by OID. TRUNCATE ... RESTART IDENTITY replaces
 -- both. PostgreSQL 15 and newer.
 SELECT coalesce(json_object_agg(oid, json_build_array(
-    ARRAY(SELECT pg_relation_filenode(relid) FROM (SELECT oid UNION SELECT relid FROM pg_partition_tree(oid)) AS tree (relid)
-        ORDER BY relid),
+    ARRAY(SELECT pg_relation_filenode(relid) FROM (
+{partitions}) AS tree ORDER BY relid),
     coalesce(sequence_files, '{{}}')
 ) ORDER BY oid), '{{}}')::text
 FROM pg_class LEFT JOIN (

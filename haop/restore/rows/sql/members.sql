@@ -10,7 +10,8 @@ SELECT members.*, key_index, key, (
     FROM pg_attribute WHERE attrelid = oid AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v'
 ) AS columns
 FROM (
-    SELECT oid, min(root) AS root FROM down JOIN pg_class USING (oid) WHERE relkind = 'r' AND relpersistence = 'p' GROUP BY oid
+    SELECT oid, min(root) AS root FROM down JOIN pg_class USING (oid) WHERE relkind = 'r' AND relpersistence = 'p' AND {is_wanted}
+    GROUP BY oid
 ) AS members LEFT JOIN LATERAL (
     SELECT indexrelid AS key_index, key FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1]) AS part (key)
     WHERE indrelid = oid AND (indisprimary OR indisunique AND NOT indisexclusion AND indisvalid AND indpred IS NULL AND key <@ ARRAY(

@@ -79,7 +79,8 @@ SELECT jsonb_build_object(
     ),
     'loads', ARRAY(
         SELECT json_build_array(
-            ARRAY(SELECT key FROM families WHERE member = source), format('COPY %s %s FROM STDIN', target, '(' || columns || ')')
+            ARRAY(SELECT key FROM families WHERE member = source),
+            format($$COPY %s %s FROM STDIN (ENCODING 'SQL_ASCII')$$, target, '(' || columns || ')')
         ) FROM loads ORDER BY place
     ),
     'size', (SELECT coalesce(sum(pg_total_relation_size(source)), 0) FROM loads),

@@ -1,10 +1,11 @@
 -- Writes the file "rows.sql", which the reading role runs after pg_dump. It prints the rows in the manifest's order, and then
--- what SELECT counts in each table.
+-- what SELECT counts in each table. COPY converts nothing for SQL_ASCII, so the rows keep their bytes.
+ALTER ROLE :"new" SET lc_monetary = 'C';
 \set file :folder/rows.sql
 \o :file
 
 -- COPY of a table is not planned, so it calls no function of a user.
-SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, '(' || columns || ')') FROM loads WHERE NOT is_selected ORDER BY place;
+SELECT format($$COPY %s %s TO STDOUT (ENCODING 'SQL_ASCII'); SELECT '\.';$$, source, '(' || columns || ')') FROM loads WHERE NOT is_selected ORDER BY place;
 
 -- Extensions and function bodies find objects by their former names. Planning runs the functions of indexes and statistics,
 -- so those are hidden. It still runs those of a partition key, so the role may read only what is restored.
@@ -21,7 +22,7 @@ WHERE key IN (SELECT key FROM counted UNION SELECT key FROM loads WHERE is_selec
 SELECT '\connect - ' || :'new';
 SELECT 'SET constraint_exclusion = off; SET jit = off;';
 SELECT 'SET timescaledb.disable_load = off;' WHERE EXISTS (SELECT FROM loads WHERE is_selected);
-SELECT format($$COPY (SELECT %s FROM %I.%I) TO STDOUT; SELECT '\.';$$, columns, home, name)
+SELECT format($$COPY (SELECT %s FROM %I.%I) TO STDOUT (ENCODING 'SQL_ASCII'); SELECT '\.';$$, columns, home, name)
 FROM loads JOIN coming USING (key) WHERE is_selected ORDER BY place;
 SELECT format('COPY (SELECT %s, count(*) FROM %I.%I) TO STDOUT;', key, home, name) FROM counted JOIN coming USING (key);
 SELECT $$SELECT '\.';$$;

@@ -1,0 +1,15 @@
+"""The hook with which `haop up` removes what a killed undo, or restore of rows or tables, has left."""
+
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.restore.tables import scratch
+from haop.system.progress import Progress
+
+
+class ScratchFeature(Feature):
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        if not cluster.project.spec.follows:
+            scratch.remove_leftovers(cluster, progress)
+
+
+FEATURE = ScratchFeature()
