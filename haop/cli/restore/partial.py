@@ -9,7 +9,7 @@ from haop.cli.opening import open_cluster
 from haop.cli.options import folder
 from haop.cli.output import outcome as screen
 from haop.cli.output import show
-from haop.cli.restore.consent import ask, leaving_the_file
+from haop.cli.restore.consent import ask, leaving_the_file, take_turn
 from haop.model.text import one_line
 from haop.restore.outcome import Check, Kind, Verdict
 from haop.restore.preflight import Preflight
@@ -29,6 +29,7 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
     wanted = Request(
         commits=request.commits, tables=request.tables, database=request.database, only_deletes=request.only_deletes
     )
+    turn = take_turn(ctx, cluster, terminal, "undo", dry_run=request.dry_run)
     plan = restore.plan(cluster, wanted, checks, terminal)
     scope = plan.scope
     if plan.done and request.applies:
@@ -54,6 +55,7 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
     if scope.other_commits and not request.with_other_commits:
         terminal.confirm("Undo the other commits too?")
     prepared = restore.execute(cluster, plan, checks, terminal)
+    turn.close()
     _warn([remark for remark in plan.remarks if remark not in shown])
     conclude(
         cluster,
@@ -84,6 +86,7 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
         from haop.cli.commit_choice import choose
 
         target, selection = choose(cluster, selection)
+    turn = take_turn(ctx, cluster, terminal, "restore table", dry_run=request.dry_run)
     plan = restore.plan(cluster, selection, target, checks, terminal, accept_loss=request.accept_loss)
     recovery = plan.recovery
     shown = _warn(recovery.remarks)
@@ -94,6 +97,7 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
     if request.applies:
         terminal.confirm(f"Bring back {selection}?", only_possible=True)
     with restore.execute(cluster, plan, checks, terminal) as restored:
+        turn.close()
         install.report_remarks(recovery, checks, terminal, shown=shown)
         details, source = results.tables(spec, selection, restored), install.summary(recovery)
         notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE])]
@@ -101,7 +105,8 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
         _warn(results.gaps(restored))
         if request.applies and restored.move_back and restored.moves.are_gone:
             command = psql_command(cluster.project, selection.database, restored.move_back, restored.file)
-            with leaving_the_file(terminal, command, ", ".join(restored.manifest.schemas)):
+            drop = f"DROP SCHEMA {', '.join(restored.manifest.schemas)} CASCADE;"
+            with leaving_the_file(terminal, command, drop):
                 ask(terminal, details, f"Bring back {results.returning(restored)}?")
                 finish.move_back(cluster, selection.database, restored, checks, terminal)
             for line in results.not_moving(restored):
