@@ -253,6 +253,12 @@ def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):
             ["""restore rows public.a --column price --column '"Tax"' --before 0/1000"""],
             id="dropped columns",
         ),
+        pytest.param(
+            [at(0, Kind.COLUMNS_CHANGED, "a", oid=1, columns=Columns(dropped=("price",)))],
+            "b",
+            ["restore rows public.b --column price --before 0/1000"],
+            id="dropped column of a table that was then renamed",
+        ),
         pytest.param([at(0, Kind.DROPPED_INDEX, "a")], "", ["copy ../before-1000 --before 0/1000"], id="index"),
         pytest.param([at(0, Kind.TRUNCATED, "a", undone=True)], "", [], id="undone"),
     ],

@@ -92,8 +92,9 @@ class _Damage:
         ]
         for each in self.altered:
             dropped = each.columns.dropped if each.columns else ()
-            if dropped and all(dropped) and each.table and (each.table, each.oid) in present.items():
-                self.columns.append(Way(Means.DROPPED_COLUMNS, [each.table], columns=[*filter(None, dropped)]))
+            today = next((name for name, oid in present.items() if oid == each.oid), None)  # it may be renamed
+            if dropped and all(dropped) and today:
+                self.columns.append(Way(Means.DROPPED_COLUMNS, [today], columns=[*filter(None, dropped)]))
                 dropped = ()
             if dropped or not each.columns or each.columns.altered:
                 self._to_compare.append(each)

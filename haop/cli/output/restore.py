@@ -88,7 +88,8 @@ def not_moving(restored: RestoredTables) -> Iterator[str]:
     """Yield why some requested objects do not move back."""
     for each in restored.moves.staying:
         if each.renamed_to:
-            yield f"{each.former_name} was only renamed, to {each.renamed_to}, so the copy is only for comparison."
+            yield f"{each.former_name} was renamed to {each.renamed_to}, so its copy does not move back."
+            yield "If it has lost rows or columns as well, bring them back under the new name with haop restore rows."
         elif each.kind != "TABLE":
             yield f"{each.former_name} does not move back with the copy of its table; if it is gone, create it again."
         elif each.managed_as:
