@@ -18,6 +18,7 @@ from haop.backup.files.protocol import (
     JOB_FILE,
     JOB_MARK,
     WORK,
+    FindDeleted,
     FindFiles,
     ListSnapshots,
     ReadManifest,
@@ -117,7 +118,9 @@ class FileRepository:
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
     ) -> file_workers.Worker:
-        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore | Survey | FindFiles | Swap | Settle)
+        is_reading = isinstance(
+            job, ListSnapshots | ReadManifest | Restore | Survey | FindDeleted | FindFiles | Swap | Settle
+        )
         if not is_reading:
             name, cache = container_name(self.cluster), cache_volume(self.cluster)
             file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})

@@ -158,6 +158,22 @@ class ReadManifest:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FindDeleted:
+    """Find the uploads of a snapshot that are gone. The result is `DeletedUploads`."""
+
+    snapshot: str
+    later: str | None  # a snapshot whose files were deleted too late
+    mounts: tuple[str, ...]  # their paths in the snapshot, which the container has too
+    since: float  # a folder that was not modified since has lost its files too early
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedUploads:
+    files: int
+    paths: tuple[str, ...]  # of the first files, or of their folders if those are gone too
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
     """Where a mount of a snapshot goes."""
 

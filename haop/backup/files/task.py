@@ -255,7 +255,7 @@ class Task:
     def _manifest(self, selection: Selection, containers: Listed, before: Status) -> Manifest:
         docker, manifest = Docker(), selection.manifest
         with closing(docker.client):
-            missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
+            missing = [each for each in outermost(manifest.mounts) if not mount_exists(docker, each)]
             used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
             settings = {
                 entry["Labels"][SERVICE]: settings_digest(details)
@@ -324,7 +324,7 @@ def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:
     return [each.location for each in selection.manifest.mounts], selection.private
 
 
-def _exists(docker: Docker, mount: Mount) -> bool:
+def mount_exists(docker: Docker, mount: Mount) -> bool:
     if mount.location.startswith("/"):
         return file_workers.has_folder(docker, guard.image()["image"], mount.location)
     return volumes.exists(docker.client, mount.location)

@@ -7,7 +7,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 
 from haop.backup.config import archive_with_files
-from haop.backup.files import emptied
+from haop.backup.files import deleted, emptied
 from haop.backup.files.choice import DAMAGED, Choice, moment
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Manifest, Mount
@@ -19,9 +19,12 @@ from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.model.hint import Hint
 from haop.model.service import State
+from haop.model.text import abridged_list
 from haop.restore.outcome import Kind, Remark, Verdict
+from haop.system.progress import Progress
 
 _FEW_FILES = 10
+_FEW_COMMANDS = 5
 
 
 def file_command(path: str, at: float) -> str:
@@ -121,6 +124,22 @@ def of_earlier_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
         commands = "; ".join(file_command(name, _last_commit(recovery)) for name in names)
         message = "the application's files stay as they are, so rows that return may refer to files that are gone"
         yield Remark(Verdict.NOTE, message, "to get the files of then beside them: " + commands)
+
+
+def of_deleted_uploads(
+    cluster: Cluster, recovery: Recovery, first: datetime, last: datetime, progress: Progress
+) -> Iterator[Remark]:
+    """Offer the uploads that may have gone with the commits between two times, whose rows return."""
+    task = Task.of(cluster)
+    if not (task and (gone := deleted.find(task, first.timestamp(), last.timestamp(), progress))):
+        yield from of_earlier_rows(cluster, recovery)  # an upload may be younger than the last snapshot
+        return
+    names = abridged_list(gone.paths, len(gone.paths))
+    message = f"the rows may refer to files that were deleted at about the same time: {gone.files:,} ({names})"
+    is_few = len(gone.paths) <= _FEW_COMMANDS and all(path.isprintable() for path in gone.paths)
+    commands = [file_command(path, gone.snapshot.ended) for path in (gone.paths if is_few else gone.mounts)]
+    purpose = "to bring them back" if is_few else "to get the files of then beside the present ones"
+    yield Remark(Verdict.UNKNOWN, message, Hint(f"{purpose}: {'; '.join(commands)}", includes=commands))
 
 
 def _later_uploads(full_at: float, last_commit: float) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import backend, listing, maintenance, repositories, restore, snapshot, swap
+from haop.backup.files.worker import backend, deleted, listing, maintenance, repositories, restore, snapshot, swap
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
 from haop.core.state.record import converted
@@ -25,6 +25,7 @@ _READING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.ListSnapshots: listing.list_snapshots,
     protocol.ReadManifest: listing.read_manifest,
     protocol.Restore: restore.run,
+    protocol.FindDeleted: deleted.find,
     protocol.Check: maintenance.check,
 }
 _WRITING: dict[type, Callable[[Repositories, Any], object]] = {

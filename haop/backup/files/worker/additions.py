@@ -25,13 +25,14 @@ def new_paths(repositories: Repositories, job: Restore, following: Manifest) -> 
         changes = first.run("diff", job.snapshot, job.following).of_type("change")
         added = [each["path"] for each in changes if each["modifier"] == "+" and not each["path"].endswith("/")]
     else:
-        added = sorted(_files(second, job.following) - _files(first, job.snapshot))
+        added = sorted(files(second, job.following) - files(first, job.snapshot))
     databases = {*job.manifest.database_paths, *following.database_paths}
     databases |= {path + suffix for path in databases for suffix in SQLITE_JOURNALS}
     return [path for path in added if is_upload(path, job.manifest, databases)]
 
 
-def _files(restic: Restic, snapshot: str) -> set[str]:
+def files(restic: Restic, snapshot: str) -> set[str]:
+    """Return the paths of a snapshot that are no folders."""
     return {each["path"] for each in restic.run("ls", snapshot).of_type("node") if each["type"] != "dir"}
 
 
@@ -58,8 +59,8 @@ def patterns(paths: Sequence[str]) -> str:
 
 def keep_only(top: Path, wanted: set[str], until: float) -> None:
     """Delete all below `top` but the wanted files that are older than the target."""
-    for folder, folders, files in os.walk(top, topdown=False):
-        for path in (Path(folder, name) for name in (*files, *folders)):
+    for folder, folders, names in os.walk(top, topdown=False):
+        for path in (Path(folder, name) for name in (*names, *folders)):
             if path.is_symlink() or not path.is_dir():
                 is_kept = os.fsencode(path).decode(errors="replace") in wanted and path.lstat().st_mtime <= until
                 if not is_kept:
