@@ -248,12 +248,13 @@ def rows(
 ) -> None:
     """Bring deleted or overwritten rows back, with their dependent rows.
 
-    The default target is the state before their last change. Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete,
-    4 no primary.
+    Without a target, haop finds their change or delete. Of several changes, a terminal asks which one was the mistake,
+    and a script needs a target. Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 
     \b
     Examples:
       haop restore rows customers --where "name = 'Ana Ruiz'"
+      haop restore rows customers --where "id = 7" --column address --before 0/7C01A90
       haop restore rows orders --column price
     """
     from haop.restore.request import Consent, RowsRequest
