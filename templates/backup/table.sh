@@ -9,7 +9,8 @@ table() {  # DATABASE NEW WISH SQL FINGERPRINT...
     options=$PGOPTIONS
     if [ "$login_triggers" ]; then options="$options -c event_triggers=off"; fi  # a login trigger could run
     (PGOPTIONS=$options roll_back_prepared)
-    maintain_copy -v name="$1" >/dev/null <<'SQL'
+    # A login compares the bytes of the name, so they must not be converted here.
+    (PGOPTIONS="$PGOPTIONS -c client_encoding=SQL_ASCII" maintain_copy -v name="$1" >/dev/null) <<'SQL'
 SELECT set_config('haop.database', :'name', false);
 DO $$ BEGIN
     UPDATE pg_database SET datallowconn = true, datconnlimit = -1

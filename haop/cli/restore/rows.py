@@ -13,6 +13,7 @@ from haop.cli.dialogue import Terminal, prompt
 from haop.cli.opening import open_cluster
 from haop.cli.output import Result, changes, show, verbatim
 from haop.cli.output import outcome as screen
+from haop.cli.restore.consent import take_turn
 from haop.cli.restore.rows_apply import conclude, warn_of
 from haop.core.cluster import Cluster
 from haop.errors import Degraded, Refused
@@ -35,6 +36,7 @@ def rows(ctx: typer.Context, request: RowsRequest, *, yes: bool, as_json: bool) 
     checks = Preflight(Kind.ROWS, terminal)
     if request.applies and not request.dry_run:
         terminal.confirm(one_line(f"Bring back rows of {request.table}?"), only_possible=True)
+    turn = take_turn(ctx, cluster, terminal, "restore rows", dry_run=request.dry_run)
     plan, live, rows = _planned(cluster, request, terminal, checks)
     remarks = [*(each.remark for each in plan.offers), *plan.remarks]
     details = [f"add the column {one_line(name)} again" for name in plan.dropped]
@@ -56,6 +58,7 @@ def rows(ctx: typer.Context, request: RowsRequest, *, yes: bool, as_json: bool) 
         raise without_parents(plan.offers)
     checks.note(f"the rows are those of {plan.moment}")
     prepared = restore.execute(cluster, plan, live, terminal)
+    turn.close()
     warn_of(remarks, checks, terminal)
     conclude(
         cluster,

@@ -73,16 +73,7 @@ class Comparison:
             table = self._tables.get(successors.get(oid, oid))
             if table and self._copy(table, state) not in self._rows:  # else it was a copy beside its original
                 earlier = [*map(EarlierColumn._make, columns)]
-                self.copy(
-                    link,
-                    table,
-                    state,
-                    dump.rows(),
-                    earlier=earlier,
-                    key=key,
-                    is_same_table=oid == table.oid,
-                    encoding="SQL_ASCII",
-                )
+                self.copy(link, table, state, dump.rows(), earlier=earlier, key=key, is_same_table=oid == table.oid)
                 continue
             if not table:
                 self.gone.add(name)
@@ -100,7 +91,6 @@ class Comparison:
         earlier: Sequence[EarlierColumn],
         key: Collection[int] | None,
         is_same_table: bool = True,
-        encoding: str = "UTF8",
     ) -> None:
         """Load one state of a table from COPY's text in the database's encoding.
 
@@ -117,7 +107,7 @@ class Comparison:
             with link.transaction():
                 copy = self.create(link, table, state, migrated, dropped)
                 link.execute("".join(f"SET LOCAL {name} = '{value}';" for name, value in OF_VALUES.items()).encode())
-                statement = f"COPY {copy} ({', '.join(names)}) FROM STDIN (FREEZE, ENCODING '{encoding}')"
+                statement = f"COPY {copy} ({', '.join(names)}) FROM STDIN (FREEZE, ENCODING 'SQL_ASCII')"
                 self._rows[copy] = copy_rows(link, statement, rows)
         except link.DataError as error:
             if not migrated.retyped:

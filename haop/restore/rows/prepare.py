@@ -17,6 +17,7 @@ from haop.core.project.audit import audited
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
+from haop.restore.apply import client_encoding
 from haop.restore.checks import publications, room
 from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
@@ -54,7 +55,7 @@ class Live:
     work: Work
     endpoint: Endpoint
     description: Description
-    recovery: Recovery | None = None  # to the state that returns
+    recoveries: Sequence[Recovery]  # to the states whose rows return, the latest first
 
     @property
     def watched(self) -> set[int]:
@@ -193,6 +194,11 @@ def _require_one_owner(work: Work, tables: Sequence[Table]) -> None:
 def _require_trust(link: BoundedConnection, work: Work, owner: str, tables: Iterable[str]) -> None:
     """Refuse tables that the owner cannot use, or through which a superuser would run a lesser role's code."""
     facts = {f"USAGE table {name}": name for name in tables}
+    if unreadable := [name for name in facts.values() if client_encoding(name) != "UTF8"]:
+        raise Refused(
+            f"the name of the table {unreadable[0].encode(errors='replace').decode()} is not UTF-8",
+            hint="give it a name in ASCII for the time of the undo: ALTER TABLE ... RENAME TO",
+        )
     holding = {fact for (fact,) in link.execute(query("restore/tables/facts"), {"role": owner, "facts": [*facts]})}
     if barred := sorted(name for fact, name in facts.items() if fact not in holding):
         raise Refused(
@@ -239,21 +245,21 @@ def _remarks(work: Work, comparison: Comparison, changes: Sequence[Changes]) -> 
 def _load_large_objects(
     cluster: Cluster, live: Live, schema: str, ids: Sequence[int], progress: Progress
 ) -> LargeObjects | None:
-    """Recover the earlier state once more, and load those of these large objects that it has into a new schema."""
-    database = live.work.database
-    if not live.recovery:
-        return None
-    for first in range(0, len(ids), large_objects.PER_RECOVERY):
-        script = dump.of_large_objects(ids[first : first + large_objects.PER_RECOVERY])
-        with (
-            progress.step("recover the large objects") as say,
-            dump.recovered(live.recovery, database, script, say) as printed,
-        ):
-            room.for_rows(cluster, _OBJECT_COPIES * printed.manifest.size)
-            with session(cluster, live.endpoint, database) as link:
-                large_objects.load(link, schema, printed)
-    with session(cluster, live.endpoint, database) as link:
-        return large_objects.loaded(link, schema)
+    """Recover the earlier states once more, and load those of these large objects that they have into a new schema."""
+    database, found = live.work.database, None
+    for recovery in live.recoveries:
+        wanted = sorted({*ids}.difference(found.ids if found else ()))
+        for first in range(0, len(wanted), large_objects.PER_RECOVERY):
+            script = dump.of_large_objects(wanted[first : first + large_objects.PER_RECOVERY])
+            with (
+                progress.step("recover the large objects") as say,
+                dump.recovered(recovery, database, script, say) as printed,
+            ):
+                room.for_rows(cluster, _OBJECT_COPIES * printed.manifest.size)
+                with session(cluster, live.endpoint, database) as link:
+                    large_objects.load(link, schema, printed)
+                    found = large_objects.loaded(link, schema)
+    return found
 
 
 def _plan_file(

@@ -96,7 +96,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
     checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, before))
     undos = earlier.find(chosen, {**earlier.recorded(cluster.project, before.repository.history), **marks})
-    live = Live(work=chosen, endpoint=endpoint, description=description, recovery=before)
+    live = Live(work=chosen, endpoint=endpoint, description=description, recoveries=[before])
     return Plan(scope=chosen, live=live, size=size, before=before, after=after, nearby=beside, earlier=undos)
 
 

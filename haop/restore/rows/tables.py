@@ -104,7 +104,6 @@ class Table:
     name: str
     sql_name: str
     owner: str
-    encoding: str  # of its database, and so of its rows on their way
     columns: Sequence[Column]
     indexes: Sequence[Index]
     checks: Sequence[tuple[str, str, Sequence[str]]]  # name, expression and columns
@@ -136,13 +135,6 @@ class Table:
     def writable(self) -> list[Column]:
         """The columns that are not generated."""
         return [each for each in self.columns if not each.generated]
-
-    def decode(self, value: bytes) -> str:
-        """Return the characters of a value. Those that are unknown are replaced, so this is only for display."""
-        try:
-            return value.decode(self.encoding.replace("WIN", "cp").replace("KOI8", "koi8_"), errors="replace")
-        except LookupError:  # such as SQL_ASCII
-            return value.decode(errors="replace")
 
     def root_name(self, earlier_names: Mapping[int, str]) -> str:
         """Return the name of its root: the live one if it is its own root, which may have been renamed."""

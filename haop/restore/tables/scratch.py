@@ -95,7 +95,7 @@ def drop(cluster: Cluster, link: BoundedConnection, schema: str) -> None:
 
 def drop_statement(schemas: Sequence[str], *, has_many_tables: bool) -> str:
     """Return the SQL with which the operator drops these schemas. DROP SCHEMA locks all of their tables at once."""
-    whole = f"DROP SCHEMA {', '.join(schemas)} CASCADE;"
+    whole = f"DROP SCHEMA {'IF EXISTS ' if len(schemas) > 1 else ''}{', '.join(schemas)} CASCADE;"
     return _DROP_ONE_BY_ONE.format(schema=schemas[0], whole=whole) if has_many_tables else whole
 
 

@@ -64,10 +64,8 @@ def test_data_that_cannot_be_restored_exactly_are_named(shop):
     assert re.search(rf"{unlink} .* unlinked 1 large object\n", shop.haop("backup", "changes", "--since", "1m"))
 
     found = shop.outcome("undo", commit, "--skip-conflicts", code=3)
-    assert (
-        messages(found, "missing")[0]
-        == "the column photo of public.people refers to large objects that are gone: 70001"
-    )
+    assert "1 row of public.people (its value is too long for nick)" in messages(found, "missing")[0]
+    assert shop.sql("SELECT lo_get(70001)") == [(b"x",)]
     moved, converted = messages(found, "unknown")
     assert moved.startswith("public.people has lost the columns name since, and has got surname")
     assert converted.startswith("the column cents of public.people has changed from integer to numeric")

@@ -226,7 +226,7 @@ def test_a_row_that_has_moved_to_another_partition_is_not_doubled(shop):
 
 
 @newest
-def test_a_counter_that_the_delete_has_lowered_is_offered_and_a_lost_large_object_named(shop):
+def test_a_counter_that_the_delete_has_lowered_is_offered_and_a_lost_large_object_returns(shop):
     shop.write("""
         CREATE TABLE forums (id int PRIMARY KEY, posts int, title text, visits int DEFAULT 0);
         CREATE TABLE posts (id int PRIMARY KEY, forum int REFERENCES forums, picture oid);
@@ -250,7 +250,8 @@ def test_a_counter_that_the_delete_has_lowered_is_offered_and_a_lost_large_objec
 
     target = now(shop)
     shop.write("DELETE FROM posts WHERE id = 2; SELECT lo_unlink(70002)")
-    assert "large objects that are gone: 70002" in restore(shop, "posts", "id = 2", "--to-time", target, code=3)
+    restore(shop, "posts", "id = 2", "--to-time", target)
+    assert shop.sql("SELECT lo_get(70002)") == [(b"x",)]
 
 
 @newest

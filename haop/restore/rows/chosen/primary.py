@@ -1,4 +1,4 @@
-"""Reads the live rows that have the keys of earlier rows. Values are as COPY prints them.
+"""Reads the live rows that have the keys of earlier rows. Values are as COPY prints them, in the database's encoding.
 
 Planning a query runs the functions of the table's indexes. So it runs in a SECURITY DEFINER function of a role that has
 only the rights of the table's owner, in a read-only transaction that is rolled back.
@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from haop.clients.postgres.connection import BoundedConnection, query
+from haop.restore.apply import client_encoding
 from haop.restore.rows.changes import all_of
 from haop.restore.rows.chosen.journal import Version
 from haop.restore.rows.tables import Column, Table
@@ -15,19 +16,23 @@ from haop.restore.tables.move_back_file import identifier, literal
 
 NULL = b"\\N"
 _BATCH = 10_000
+_COPY = "COPY (SELECT * FROM pg_temp.live()) TO STDOUT (ENCODING 'SQL_ASCII')"
 _ESCAPES = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t", b"v": b"\v"}
 _CONSTANT = re.compile(r"'((?:[^']|'')*)'(?:::[\w\s.\"()\[\],]+)?|(-?[\d.]+)|(true|false)")
 
 
-def text(value: bytes) -> str | None:
-    r"""Return a value without the escapes of COPY.
+def text(value: bytes, encoding: str) -> str | None:
+    r"""Return a value without the escapes of COPY. Unknown characters are replaced, so no row may get this text.
 
-    >>> text(rb"a\tb\\N"), text(NULL)
-    ('a\tb\\N', None)
+    >>> text(b"a\xf1o", "WIN1252"), text(NULL, "UTF8")
+    ('año', None)
     """
     if value == NULL:
         return None
-    return re.sub(rb"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), value).decode(errors="replace")
+    try:
+        return _unescaped(value).decode(encoding.replace("WIN", "cp").replace("KOI8", "koi8_"), errors="replace")
+    except LookupError:  # such as SQL_ASCII
+        return _unescaped(value).decode(errors="replace")
 
 
 def rows(
@@ -50,14 +55,17 @@ def rows(
         )
         role = f"haop_rows_{link.info.backend_pid}"
         with link.transaction(force_rollback=True):
+            link.execute(f"SET LOCAL client_encoding = {client_encoding(select + join)}".encode())
             link.execute(
                 "SET LOCAL check_function_bodies = off; SET LOCAL jit = off; SET LOCAL lc_monetary = 'C';"
                 f" CREATE ROLE {role} BYPASSRLS IN ROLE {identifier(table.owner)};"
                 f" CREATE FUNCTION pg_temp.live() RETURNS TABLE (n integer, file oid, place tid, {results})"
                 f" LANGUAGE sql SECURITY DEFINER AS {literal(select + ', '.join(values) + join)};"
-                f" ALTER FUNCTION pg_temp.live OWNER TO {role}; SET LOCAL transaction_read_only = on".encode()
+                f" ALTER FUNCTION pg_temp.live OWNER TO {role}; SET LOCAL transaction_read_only = on".encode(
+                    errors="surrogateescape"
+                )
             )
-            with link.cursor() as cursor, cursor.copy("COPY (SELECT * FROM pg_temp.live()) TO STDOUT") as copy:
+            with link.cursor() as cursor, cursor.copy(_COPY) as copy:
                 lines = [bytes(line)[:-1].split(b"\t") for line in copy]
         yield from ((int(n), Version.parse(int(file), ctid), found) for n, file, ctid, *found in lines)
 
@@ -73,5 +81,17 @@ def unwritten(link: BoundedConnection, table: Table, column: Column) -> set[str 
 
 
 def _literal(value: bytes) -> str:
-    plain = text(value)
-    return "NULL" if plain is None else literal(plain)
+    if value == NULL:
+        return "NULL"
+    if (plain := _unescaped(value)).isascii():
+        return literal(plain.decode())
+    return f"convert_from(decode('{plain.hex()}', 'hex'), getdatabaseencoding())"
+
+
+def _unescaped(value: bytes) -> bytes:
+    r"""Return a value without the escapes of COPY.
+
+    >>> _unescaped(rb"a\tb\\N")
+    b'a\tb\\N'
+    """
+    return re.sub(rb"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), value)

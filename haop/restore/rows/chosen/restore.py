@@ -181,7 +181,10 @@ class Planner:
         checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
         checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, recovery))
         tables = [pairs.with_columns(each, plan.state, plan.dropped) for each in description.tables]
-        return Live(work=work, endpoint=plan.endpoint, description=replace(description, tables=tables))
+        recoveries = [state.recovery for state, _ in plan.selections]
+        return Live(
+            work=work, endpoint=plan.endpoint, description=replace(description, tables=tables), recoveries=recoveries
+        )
 
     @property
     def _table_restore(self) -> str:
@@ -258,6 +261,7 @@ class Planner:
             database=self.question.database,
             is_default_database=self.question.database == self._cluster.project.spec.database,
             tables={each.root: each.root_name for each in tables},
+            written={each.oid for each in tables},
             before=self._target_words(state),
         )
 
@@ -282,7 +286,7 @@ def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Pre
         by_table[entry.pair.shape.then.oid].append(entry)
 
     def fill(comparison: Comparison) -> None:
-        with session(cluster, plan.endpoint, live.work.database) as link, link.transaction():
+        with session(cluster, plan.endpoint, live.work.database) as link:
             for table in (each for each in live.description.tables if each.oid in by_table):
                 entries = by_table[table.oid]
                 columns = entries[0].pair.shape.then.columns

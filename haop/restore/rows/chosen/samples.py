@@ -60,7 +60,7 @@ def named(table: EarlierTable, values: Mapping[int, bytes]) -> str:
 
 def value(table: EarlierTable, column: EarlierColumn, raw: bytes) -> str:
     """Return the beginning of a value, without what may be a password or a token: a plan ends up in logs and chats."""
-    if (text := primary.text(raw[: 8 * _CHARACTERS])) is None:
+    if (text := primary.text(raw[: 8 * _CHARACTERS], table.encoding)) is None:
         return "NULL"
     if without_modifier(column.type) in _NUMBERS:
         return shortened(text, _CHARACTERS)
@@ -73,9 +73,12 @@ def condition(state: State, rows: Collection[Version]) -> str | None:
     for row in sorted(rows) if len(rows) <= _MOST_KEYS else ():
         table = state.tables[row.file]
         pairs = zip(table.columns, state.values[row].split(b"\t"), strict=True)
-        key = {column: primary.text(raw) or "" for column, raw in pairs if column.number in table.key}
+        key = {column: primary.text(raw, table.encoding) or "" for column, raw in pairs if column.number in table.key}
         if not key or any(
-            _without_secrets(table, *part) != part[1] or not part[1].isprintable() for part in key.items()
+            _without_secrets(table, *part) != part[1]
+            or not part[1].isprintable()
+            or "\N{REPLACEMENT CHARACTER}" in part[1]
+            for part in key.items()
         ):
             return None
         names.add(_row_of([column.name for column in key]))

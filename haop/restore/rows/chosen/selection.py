@@ -89,7 +89,11 @@ class _Selector:
     def _add_change(self, row: Version, pair: Pair, live: Sequence[bytes]) -> None:
         columns, fate, doubts = self._state.question.columns, self._state.fate(row), self.result.doubts
         places, unwritten = pair.differences(pair.shape.places(columns) if columns else None), pair.shape.unwritten
-        if kept := [at for at in places if at in unwritten and primary.text(live[at]) not in unwritten[at]]:
+        if kept := [
+            at
+            for at in places
+            if at in unwritten and primary.text(live[at], pair.shape.then.encoding) not in unwritten[at]
+        ]:
             doubts[Doubt.KEPT].append(pair)
         if places := [at for at in places if at not in kept]:
             self.result.entries[row] = _change(pair, places)

@@ -39,6 +39,7 @@ class EarlierTable:
     root: int  # its topmost parent, or itself
     root_name: str
     sql_name: str
+    encoding: str  # of its database, and so of its values
     file: int
     columns: Sequence[EarlierColumn]
     key: Sequence[int]  # the numbers of its columns; none if the table had no key
@@ -116,7 +117,7 @@ class State:
                 dump = TableDump(pieces)
             except NotAtTarget:  # the database
                 return
-            header, error = map(json.loads, _lines(dump))
+            header, error = (json.loads(line.decode(errors="surrogateescape")) for line in _lines(dump))
             self._read_header(header)
             if error:
                 self.error = BadCondition(f"the condition cannot be used: {error[1]}")

@@ -83,7 +83,7 @@ WITH RECURSIVE members AS (
 ), tables AS (
 SELECT members.oid, jsonb_build_object(
     'oid', members.oid::bigint, 'root', root::bigint, 'sql_name', members.oid::regclass::text,
-    'schema', nspname, 'name', relname, 'owner', pg_get_userbyid(relowner), 'encoding', getdatabaseencoding(),
+    'schema', nspname, 'name', relname, 'owner', pg_get_userbyid(relowner),
     'columns', ARRAY(
         SELECT jsonb_build_object(
             'name', quote_ident(attname), 'number', attnum, 'type', format_type(atttypid, atttypmod), 'stored_as', stored_as,

@@ -6,6 +6,7 @@ SET client_min_messages = error;
 SET jit = off;
 CREATE SCHEMA :"new";
 CREATE ROLE :"new" LOGIN BYPASSRLS IN ROLE pg_read_all_data;
+ALTER ROLE :"new" SET lc_monetary = 'C';
 SELECT format('GRANT CONNECT, TEMPORARY ON DATABASE %I TO %I', current_database(), :'new') \gexec
 CREATE SCHEMA haop_rows;
 SET search_path = pg_catalog, haop_rows;
@@ -61,7 +62,7 @@ SELECT json_build_object(
         SELECT DISTINCT ON (member) json_build_object(
             'oid', member::bigint, 'root', above::bigint, 'sql_name', member::regclass::text, 'file', pg_relation_filenode(member)::bigint,
             'root_name', (SELECT json_build_array(nspname, relname) FROM pg_class JOIN pg_namespace AS n ON n.oid = relnamespace WHERE pg_class.oid = above),
-            'is_chosen', member IN (TABLE chosen), 'is_dependent', member IN (TABLE dependents),
+            'encoding', getdatabaseencoding(), 'is_chosen', member IN (TABLE chosen), 'is_dependent', member IN (TABLE dependents),
             'is_related', member IN (TABLE ancestors), 'has_parents', member IN (SELECT child FROM edges),
             'key', coalesce((
                 SELECT key FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1]) AS part (key)

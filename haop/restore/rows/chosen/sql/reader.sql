@@ -8,6 +8,8 @@
 SET client_min_messages = error;
 SET jit = off;
 SET search_path = pg_catalog, haop_rows, pg_temp;
+-- The names of a database in SQL_ASCII need not be UTF-8.
+SELECT 'SET client_encoding = SQL_ASCII' WHERE getdatabaseencoding() = 'SQL_ASCII' \gexec
 TABLE header;
 CREATE TEMP TABLE found (relation oid, place tid, role text, is_printed boolean DEFAULT false, PRIMARY KEY (relation, place));
 CREATE TEMP TABLE reached (relation oid, place tid, PRIMARY KEY (relation, place));
@@ -108,7 +110,7 @@ END $$;
 CREATE TEMP VIEW printing AS
 SELECT format(
     'COPY (SELECT tableoid, ctid, %L%s FROM ONLY %s WHERE ctid = ANY (ARRAY('
-    'SELECT place FROM pg_temp.found WHERE (relation, role, is_printed) = (%s, %1$L, false)))) TO STDOUT',
+    'SELECT place FROM pg_temp.found WHERE (relation, role, is_printed) = (%s, %1$L, false)))) TO STDOUT (ENCODING ''SQL_ASCII'')',
     role, (
         SELECT string_agg(', ' || CASE
             WHEN role <> 'm' OR columns IS NULL OR quote_ident(attname) = ANY (kept_columns) OR attnum = ANY (kept_numbers)
