@@ -39,7 +39,7 @@ def rows(ctx: typer.Context, request: RowsRequest, *, yes: bool, as_json: bool) 
     turn = take_turn(ctx, cluster, terminal, "restore rows", dry_run=request.dry_run)
     plan, live, rows = _planned(cluster, request, terminal, checks)
     remarks = [*(each.remark for each in plan.offers), *plan.remarks]
-    details = [f"add the column {one_line(name)} again" for name in plan.dropped]
+    details = [f"add the column {one_line(column.summary)}" for column in plan.dropped]
     details += samples.lines(plan.entries)
     if request.dry_run or not plan.entries:
         for remark in remarks:

@@ -131,3 +131,20 @@ def test_the_plan_shows_no_whole_token(shop):
     assert "access_token = '9f86…'" in screen
     assert [secret for secret in secrets if secret[:7] in screen] == []
     assert shop.rows("logins") == expected
+
+
+def test_a_dropped_column_returns_with_not_null_and_its_default_as_in_a_twin(shop):
+    table = "CREATE TABLE {0} (id int PRIMARY KEY, state mood NOT NULL DEFAULT 'new', price int NOT NULL)"
+    shop.write("CREATE TYPE mood AS ENUM ('new', 'paid')")
+    for name in "orders", "twin":
+        shop.write(f"{table}; INSERT INTO {{0}} VALUES (1, 'paid', 5)".format(name))
+    drop = shop.commit("ALTER TABLE orders DROP state, DROP price")
+    shop.write("INSERT INTO orders VALUES (2); INSERT INTO twin (id, price) VALUES (2, 7)")
+
+    screen = restore(shop, "orders", None, "--column", "state", "--column", "price", "--before", drop, code=3)
+    assert "the column price returns without NOT NULL" in screen
+    assert "state returns without" not in screen
+    shop.write("UPDATE orders SET price = 7 WHERE id = 2; " + re.search(r"fill them, and run: ([^;]*)", screen)[1])
+    columns = "SELECT column_name, is_nullable, column_default FROM information_schema.columns WHERE table_name = '{}'"
+    assert sorted(shop.sql(columns.format("orders"))) == sorted(shop.sql(columns.format("twin")))
+    assert shop.rows("orders") == shop.rows("twin")

@@ -11,7 +11,6 @@ from haop.restore.rows.chosen import primary
 from haop.restore.rows.chosen.journal import END, Version
 from haop.restore.rows.chosen.state import EarlierTable, State
 from haop.restore.rows.tables import Column, Table, describe
-from haop.restore.tables.move_back_file import identifier
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -105,17 +104,6 @@ def with_columns(table: Table, state: State, names: Collection[str]) -> Table:
         if each.name in names
     ]
     return replace(table, columns=[*table.columns, *added])
-
-
-def additions(state: State, names: Collection[str]) -> list[str]:
-    """Return the statements that add dropped columns again. The rows that are newer than the drop get no value."""
-    table, statements = ".".join(map(identifier, state.question.name)), []
-    for name in names:
-        kind, collation, default, _ = state.definitions[name]
-        statements.append(f"ALTER TABLE {table} ADD {name} {kind}" + (f" COLLATE {collation}" if collation else ""))
-        if default:
-            statements.append(f"ALTER TABLE {table} ALTER {name} SET DEFAULT {default}")
-    return statements
 
 
 def read(link: BoundedConnection, state: State, dropped: Collection[str]) -> Pairs:

@@ -11,9 +11,10 @@ from haop.restore.checks import chain
 from haop.restore.outcome import Remark, Verdict
 from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import runs, samples
+from haop.restore.rows.chosen.dropped import Dropped
 from haop.restore.rows.chosen.journal import END, Kind, Write
 from haop.restore.rows.chosen.nearby import Nearby
-from haop.restore.rows.chosen.pairs import Pairs, additions
+from haop.restore.rows.chosen.pairs import Pairs
 from haop.restore.rows.chosen.question import readable
 from haop.restore.rows.chosen.search import LOOK_BACK, Mistake
 from haop.restore.rows.chosen.selection import Doubt, Selection
@@ -94,7 +95,7 @@ def offers(context: Context, selection: Selection, mistake: Mistake | None, near
         yield offer(Verdict.UNKNOWN, f"in the same seconds ({commits}), {message}", "nearby_deletes", nearby.first)
 
 
-def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Collection[str]) -> Iterator[Remark]:
+def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Sequence[Dropped]) -> Iterator[Remark]:
     """Yield the remarks on the rows and columns that do not return as they were."""
     state, work = context.state, context.work
     for file, count in selection.unusable.items():
@@ -150,13 +151,16 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             ),
         }[doubt]
         yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)
-    for name in dropped:
+    for column in dropped:
         if not selection.entries:
-            message = f"the column {name} had no value in these rows, and is not added again"
-            yield Remark(Verdict.MISSING, message, f"to add it: {'; '.join(additions(state, [name]))}")
-        elif state.definitions[name].had_more:
-            message = f"the column {name} returns without its constraints, indexes and grants, or without its default"
+            message = f"the column {column.name} had no value in these rows, and is not added again"
+            yield Remark(Verdict.MISSING, message, f"to add it: {'; '.join(column.additions())}")
+        elif column.definition.had_more:
+            message = f"the column {column.name} returns without its indexes, grants, sequence or further constraints"
             yield Remark(Verdict.MISSING, message, "look them up in a copy, and create them again: " + work.copy)
+        if selection.entries and column.definition.default and not column.default:
+            message = f"the column {column.name} returns without its default, which uses an object that is gone"
+            yield Remark(Verdict.MISSING, message, f"the default was: {column.definition.default}")
     for message in state.recovery.remarks:
         yield Remark(Verdict.NOTE, message)
     yield from chain.of_recovery(state.recovery)

@@ -25,6 +25,7 @@ from haop.restore.preflight import Preflight
 from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import choices, edits, merging, nearby, pairs, remarks, runs, samples, steps
 from haop.restore.rows.chosen.choices import Choices
+from haop.restore.rows.chosen.dropped import Dropped, look_up
 from haop.restore.rows.chosen.journal import END, Kind, Write
 from haop.restore.rows.chosen.nearby import Nearby
 from haop.restore.rows.chosen.question import Question, ask
@@ -62,7 +63,7 @@ class Plan:
     selections: Sequence[tuple[State, Selection]]  # the latest state first
     moment: str  # those states, in a sentence
     endpoint: Endpoint
-    dropped: Sequence[str]  # the columns that are added again
+    dropped: Sequence[Dropped]  # the columns that are added again
     offers: Sequence[Offer]  # what needs a further consent
     remarks: Sequence[Remark]
 
@@ -130,12 +131,12 @@ class Planner:
         found = self._find_states(consent)
         parts = [self._part(state, mistake, consent, is_alone=len(found) == 1) for state, mistake in found]
         commits = {lsn for part in parts for lsn in (*part.nearby.commits, *(write.lsn for write in part.own))}
-        dropped, left = pairs.dropped_columns(parts[0].state), set[Write]()
+        names, left = pairs.dropped_columns(parts[0].state), set[Write]()
         selected = list[tuple[Part, pairs.Pairs, Selection]]()
         for part in parts:
             shared = steps.find(part.state, commits, self.search.before)
             with session(self._cluster, self._endpoint, self.question.database) as link:
-                live = pairs.read(link, part.state, dropped)
+                live, dropped = pairs.read(link, part.state, names), look_up(link, part.state, names)
             selection = select(part.state, live, consent, commits, shared)
             if part.mistake and not merging.fits(selection, (later for _, _, later in selected)):
                 left = part.mistake.run | part.mistake.earlier
@@ -180,7 +181,8 @@ class Planner:
         checks.run(Check.ROOM, lambda: room.for_rows(cluster, _COPIES * size))
         checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
         checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, recovery))
-        tables = [pairs.with_columns(each, plan.state, plan.dropped) for each in description.tables]
+        names = [column.name for column in plan.dropped]
+        tables = [pairs.with_columns(each, plan.state, names) for each in description.tables]
         recoveries = [state.recovery for state, _ in plan.selections]
         return Live(
             work=work, endpoint=plan.endpoint, description=replace(description, tables=tables), recoveries=recoveries
@@ -304,7 +306,9 @@ def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Pre
         restarted = {oid for oid, old, new in both if old.is_restarted_in(new) and old.is_rewritten_in(new)}
         return Reuse(restarted, now.keys() - existing, ())
 
-    return prepare(cluster, live, fill, find_reuse, progress, first=pairs.additions(plan.state, plan.dropped))
+    first = [statement for column in plan.dropped for statement in column.additions()]
+    last = [statement for column in plan.dropped for statement in column.completion()]
+    return prepare(cluster, live, fill, find_reuse, progress, first=first, last=last)
 
 
 def _doubts(context: Context, part: Part, selection: Selection, live: pairs.Pairs) -> Iterator[Remark]:

@@ -55,7 +55,9 @@ class Definition(NamedTuple):
     type: str
     collation: str | None
     default: str | None
-    had_more: bool  # a constraint, an index, a grant, or a default that needs another object
+    needs: Sequence[tuple[int, int, str]]  # the objects that the default uses: catalog, OID and identity
+    is_required: bool  # NOT NULL
+    had_more: bool  # another constraint, an index, a grant, a sequence, or the expression of a generated column
 
 
 class Reference(NamedTuple):

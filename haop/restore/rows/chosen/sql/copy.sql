@@ -76,14 +76,17 @@ SELECT json_build_object(
     'definitions', (
         SELECT coalesce(json_object_agg(quote_ident(attname), json_build_object(
             'type', format_type(atttypid, atttypmod), 'collation', nullif(attcollation, typcollation)::regcollation::text,
-            'default', CASE WHEN is_plain THEN pg_get_expr(adbin, adrelid) END,
-            'had_more', attnotnull OR attacl IS NOT NULL OR adbin IS NOT NULL AND NOT is_plain OR EXISTS (
+            'default', CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, adrelid) END,
+            'needs', ARRAY(
+                SELECT json_build_array(refclassid::bigint, refobjid::bigint, (pg_identify_object(refclassid, refobjid, 0)).identity)
+                FROM pg_depend WHERE (classid, objid) = (d.tableoid, d.oid) AND deptype = 'n' AND attgenerated = ''),
+            'is_required', attnotnull,
+            'had_more', attacl IS NOT NULL OR attgenerated <> '' OR EXISTS (
                 SELECT FROM pg_depend WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, attrelid, attnum)
-                    AND classid <> 'pg_attrdef'::regclass))), '{{}}')
+                    AND classid <> 'pg_attrdef'::regclass
+                    AND (classid, objid) NOT IN (SELECT tableoid, oid FROM pg_constraint WHERE contype = 'n')))), '{{}}')
         FROM wish JOIN pg_attribute ON attrelid = chosen AND quote_ident(attname) = ANY (columns)
-        JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_attrdef AS d ON (adrelid, adnum) = (attrelid, attnum),
-        LATERAL (SELECT attgenerated = '' AND NOT EXISTS (
-            SELECT FROM pg_depend WHERE (classid, objid) = (d.tableoid, d.oid) AND deptype = 'n')) AS plain (is_plain)),
+        JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_attrdef AS d ON (adrelid, adnum) = (attrelid, attnum)),
     'files', ({files}),
     'steps', ({steps})
 )::text AS line;
