@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from haop.restore.request import Consent, RowsRequest
-from haop.restore.rows.chosen import search
+from haop.restore.rows.chosen import mistakes
 from haop.restore.rows.chosen.restore import planning
 from tests.backup.recipes import Operator
 from tests.backup.support import take_backup
@@ -192,7 +192,7 @@ def test_a_token_that_was_revoked_long_before_is_listed_and_returns_without_olde
     assert "without the changes between that state and their delete: 1 of public.users (id = 1)" in plan
     assert "younger than that state, and they stay away: 1 of public.tokens" in plan
 
-    monkeypatch.setattr(search, "LOOK_BACK", timedelta(seconds=1))
+    monkeypatch.setattr(mistakes, "LOOK_BACK", timedelta(seconds=1))
     with planning(shop.cluster, RowsRequest(table="users", condition="name = 'ana'"), Quiet()) as planner:
         (listed,) = (each for each in planner.plan(Consent()).remarks if "1 of public.tokens" in each.message)
     restore(shop, "users", "name = 'ana'", code=3)

@@ -97,20 +97,20 @@ def find(search: Search) -> Changes | None:
 
 
 def _edits(search: Search, position: int) -> Iterator[Edit]:
-    """Yield the updates of the matching rows that live, and the deletes of those that have not come back."""
+    """Yield the updates of the matching rows that live, and the last delete of each matching row."""
     living, deleted = dict[Version, object](), dict[object, Edit]()
     for state, row in search.sightings():
         fate, identity = state.fate(row), state.identity(row)
         if fate.has_moved:
             move = fate.writes[-1]
             living[move.old] = identity
-            deleted[move.old] = Edit(move.lsn, move.time, identity, move.old, None, move.lsn)
+            deleted[identity] = Edit(move.lsn, move.time, identity, move.old, None, move.lsn)
         elif not (end := fate.deletion):  # a rewrite of the table gives a row two last versions
             living[fate.writes[-1].new if fate.writes else row] = identity
         elif not state.question.columns:
             edit = Edit(end.lsn, end.time, identity, end.old, None, min(runs.family(state, row, ()).run).lsn)
             deleted[identity] = min(edit, deleted.get(identity, edit), key=lambda each: (-each.lsn, each.start))
-    yield from (deleted[identity] for identity in deleted.keys() - living.values())
+    yield from deleted.values()
     for version, identity in living.items():
         updates = takewhile(lambda write: _is_update(write, position), search.journal.past(version, END))
         for lsn, commit in groupby(updates, key=lambda write: write.lsn):

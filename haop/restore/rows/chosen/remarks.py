@@ -13,10 +13,10 @@ from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import runs, samples
 from haop.restore.rows.chosen.dropped import Dropped
 from haop.restore.rows.chosen.journal import END, Kind, Write
+from haop.restore.rows.chosen.mistakes import LOOK_BACK, Mistake
 from haop.restore.rows.chosen.nearby import Nearby
 from haop.restore.rows.chosen.pairs import Pairs
 from haop.restore.rows.chosen.question import readable
-from haop.restore.rows.chosen.search import LOOK_BACK, Mistake
 from haop.restore.rows.chosen.selection import Doubt, Selection
 from haop.restore.rows.chosen.state import State
 from haop.restore.rows.work import Work

@@ -27,10 +27,11 @@ from haop.restore.rows.chosen import choices, edits, merging, nearby, pairs, rem
 from haop.restore.rows.chosen.choices import Choices
 from haop.restore.rows.chosen.dropped import Dropped, look_up
 from haop.restore.rows.chosen.journal import END, Kind, Write
+from haop.restore.rows.chosen.mistakes import Mistake
 from haop.restore.rows.chosen.nearby import Nearby
 from haop.restore.rows.chosen.question import Question, ask
 from haop.restore.rows.chosen.remarks import Context, Offer
-from haop.restore.rows.chosen.search import Mistake, Search
+from haop.restore.rows.chosen.search import Found, Search
 from haop.restore.rows.chosen.selection import Entry, Selection, select
 from haop.restore.rows.chosen.state import MOST_FURTHER_ROWS, State
 from haop.restore.rows.comparison import Comparison
@@ -105,7 +106,7 @@ class Planner:
                 found = listing.contents(service, has_primary=True)
         self.search = Search(service, found, self.question, progress)
         self._state: State | None = None
-        self._found: dict[bool, Sequence[tuple[State, Mistake]]] = {}  # by the consent to other deletes
+        self._found: dict[bool, Found] = {}  # by the consent to other deletes
 
     def choices(self) -> Choices | None:
         """Return the changes among which the operator must choose; None if haop can take back the last one.
@@ -117,8 +118,8 @@ class Planner:
         """
         if self._recovery:
             return None
-        (state, mistake), *_ = self._find_states(self._request.consent)
-        if not mistake or mistake.last.kind is Kind.DELETED or not (changes := edits.find(self.search)):
+        state, mistake = self._search(self._request.consent).parts[0]
+        if mistake.last.kind is Kind.DELETED or not (changes := edits.find(self.search)):
             return None
         return choices.of(Context(state, self._work(state, ()), self._request, self._request.consent), changes)
 
@@ -128,21 +129,18 @@ class Planner:
         Raises:
             Refused: no row matches, the condition is wrong, or haop cannot follow the rows.
         """
-        found = self._find_states(consent)
-        parts = [self._part(state, mistake, consent, is_alone=len(found) == 1) for state, mistake in found]
+        parts, left = self._parts(consent)
         commits = {lsn for part in parts for lsn in (*part.nearby.commits, *(write.lsn for write in part.own))}
-        names, left = pairs.dropped_columns(parts[0].state), set[Write]()
-        selected = list[tuple[Part, pairs.Pairs, Selection]]()
+        names, selected = pairs.dropped_columns(parts[0].state), list[tuple[Part, pairs.Pairs, Selection]]()
         for part in parts:
             shared = steps.find(part.state, commits, self.search.before)
             with session(self._cluster, self._endpoint, self.question.database) as link:
                 live, dropped = pairs.read(link, part.state, names), look_up(link, part.state, names)
             selection = select(part.state, live, consent, commits, shared)
             if part.mistake and not merging.fits(selection, (later for _, _, later in selected)):
-                left = part.mistake.run | part.mistake.earlier
-                break
-            selected.append((part, live, selection))
-            left = part.mistake.earlier if part.mistake else set()
+                left |= part.mistake.run
+            else:
+                selected.append((part, live, selection))
         selections = [(part.state, selection) for part, _, selection in selected]
         merging.merge(selections)
         offers, doubts = list[Offer](), list[Remark]()
@@ -193,13 +191,21 @@ class Planner:
         database = ["--database", self._request.database] if self._request.database else []
         return Hint(shlex.join(["haop", "restore", "table", self.question.table, *database]), "restore")
 
-    def _find_states(self, consent: Consent) -> Sequence[tuple[State, Mistake | None]]:
-        if not self._recovery:
-            if consent.other_deletes not in self._found:
-                self._found[consent.other_deletes] = self.search.find(with_other_deletes=consent.other_deletes)
-            return self._found[consent.other_deletes]
-        title = self._recovery.route.title
-        state = self._state = self._state or self.search.read(self._recovery, f"recover {title}")
+    def _parts(self, consent: Consent) -> tuple[list[Part], set[Write]]:
+        """Return the parts, the latest first, and the deletes of matching rows that none of them takes back."""
+        if self._recovery:
+            return [self._part(self._at_target(self._recovery), None, consent, is_alone=True)], set()
+        found, left = self._search(consent)
+        return [self._part(state, mistake, consent, is_alone=len(found) == 1) for state, mistake in found], {*left}
+
+    def _search(self, consent: Consent) -> Found:
+        if consent.other_deletes not in self._found:
+            self._found[consent.other_deletes] = self.search.find(with_other_deletes=consent.other_deletes)
+        return self._found[consent.other_deletes]
+
+    def _at_target(self, recovery: Recovery) -> State:
+        title = recovery.route.title
+        state = self._state = self._state or self.search.read(recovery, f"recover {title}")
         if state.error:
             raise state.error
         if not state.files(lambda table: table.is_chosen):
@@ -208,7 +214,7 @@ class Planner:
         if not state.matches:
             hint = "the condition describes the rows as they were then; to search for the moment, give no target"
             raise Refused(f"{title} has no row of {self.question.rows}", hint=hint)
-        return [(state, None)]
+        return state
 
     def _part(self, state: State, mistake: Mistake | None, consent: Consent, *, is_alone: bool) -> Part:
         own = runs.writes_of(state)

@@ -7,9 +7,8 @@ state.
 
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from itertools import chain, takewhile
+from itertools import chain
 from typing import NamedTuple
 
 from haop.backup.choice import Target, wal_runs
@@ -18,19 +17,19 @@ from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService
 from haop.errors import Refused
 from haop.model.lsn import Lsn
-from haop.restore.rows.chosen import runs, unseen
+from haop.restore.rows.chosen import mistakes, runs, unseen
 from haop.restore.rows.chosen.journal import END, Journal, Kind, Version, Write
+from haop.restore.rows.chosen.mistakes import LOOK_BACK, Mistake
 from haop.restore.rows.chosen.question import Question
 from haop.restore.rows.chosen.state import State
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
-LOOK_BACK = timedelta(minutes=10)  # somebody who deletes by hand pauses for longer than a program
 _DAY = timedelta(days=1)
 _NIGHTS = (0, 1, 2, 6)  # in which to look, counted from the last one: about a week
 _LOOKS = 2  # for each night, before the deletes of younger rows
 _WIDER_LOOKS = 12  # for a row that none of those states has
-_FURTHER_LOOKS = 4  # for matching rows that were deleted at other times
+_FURTHER_LOOKS = 3  # for each run of deletes, for young matching rows that were deleted at another time
 _MOST_RUNS = 12  # each costs a recovery
 _STEPS = 3  # back along a run of deletes
 _GIVE_A_TIME = 'give a time at which the rows were right, as: --to-time "yesterday 14:00"'
@@ -43,19 +42,11 @@ class Night(NamedTuple):
     backup: Backup  # the last one until then
 
 
-@dataclass(slots=True)
-class Mistake:
-    """The last change of the matching rows, as far as the recovered states show it."""
+class Found(NamedTuple):
+    """The result of a search."""
 
-    last: Write
-    run: set[Write]
-    rows: set[object]  # the identities of the matching rows that the run has written
-    # Before that run, each with its table: the recent deletes of its dependents, and those that are not recent.
-    deleted: dict[Write, str] = field(default_factory=dict)
-    older: dict[Write, str] = field(default_factory=dict)
-    # Also before it, of other matching rows: the runs that have deleted them, and the last updates of those that live.
-    earlier: set[Write] = field(default_factory=set)
-    changed: set[Write] = field(default_factory=set)
+    parts: Sequence[tuple[State, Mistake]]  # each mistake with the state before its run, the last one first
+    left: Collection[Write]  # the further runs of deletes of matching rows, for which haop recovers no state
 
 
 class Search:
@@ -143,47 +134,46 @@ class Search:
         """Look for rows that have matched only between the states so far, since a position."""
         self._look_wider([Kind.DELETED, Kind.UPDATED], first, _WIDER_LOOKS, until_found=True)
 
-    def find(self, *, with_other_deletes: bool) -> list[tuple[State, Mistake]]:
-        """Return the last change of the matching rows, with the state before it and the deletes that ran up to it.
-
-        After a delete follow the earlier runs that have deleted other matching rows, each with its own state.
+    def find(self, *, with_other_deletes: bool) -> Found:
+        """Return the last change of the matching rows; if that is a delete, also the earlier runs of deletes.
 
         Raises:
             Refused: haop cannot follow the rows.
         """
-        mistake: Mistake | None = self._locate()
-        are_deleted = bool(mistake and mistake.last.kind is Kind.DELETED and not self._question.columns)
-        found = list[tuple[State, Mistake]]()
-        while mistake and len(found) < _MOST_RUNS:
-            later = [each for _, each in found]
-            found.append(self._state_before(mistake, later, with_other_deletes=with_other_deletes))
-            if not are_deleted:
+        last = self._locate()
+        if last.last.kind is not Kind.DELETED or self._question.columns:
+            return Found([self._state_before(last, (), with_other_deletes=with_other_deletes)], set())
+        parts, known = list[tuple[State, Mistake]](), list[Mistake]()
+        while True:
+            self._look_wider([Kind.DELETED], min(self.states), _FURTHER_LOOKS)
+            if not (mistake := self._mistake(known)) or len(parts) == _MOST_RUNS:
                 break
-            if len(found) == 1:
-                self._look_wider([Kind.DELETED], min(self.states), _FURTHER_LOOKS)
-            mistake = self._mistake([each for _, each in found])
-        if len(found) == 1:
-            return found
-        return [(self._with_own_rows(state, mistake), mistake) for state, mistake in found]
+            parts.append(self._state_before(mistake, known, with_other_deletes=with_other_deletes))
+            known = [mistake for _, mistake in parts]
+            if len(parts) == 1 and not self._mistake(known):
+                return Found(parts, set())
+        parts.sort(key=lambda part: part[1].last, reverse=True)
+        left = mistake.run | mistake.earlier if mistake else set()
+        return Found([(self._with_own_rows(state, mistake), mistake) for state, mistake in parts], left)
 
     def _state_before(
-        self, mistake: Mistake, later: Sequence[Mistake], *, with_other_deletes: bool
+        self, mistake: Mistake, known: Sequence[Mistake], *, with_other_deletes: bool
     ) -> tuple[State, Mistake]:
         """Return the state before the run of a mistake, and the mistake as the states on the way there show it."""
         if mistake.last.kind is Kind.DELETED:
             self.journal.extend(self._position_before(min(mistake.run).time - LOOK_BACK))
-            mistake = self._mistake(later) or mistake  # the journal has numbered its records anew
+            mistake = self._mistake(known) or mistake  # the journal has numbered its records anew
         for step in range(_STEPS):
             if not (lsn := self._unseen_before(mistake, is_first=not step)) or lsn in self.states:
                 break
             self.before(lsn)
-            mistake = self._mistake(later) or mistake
+            mistake = self._mistake(known) or mistake
         for _ in range(_STEPS):  # a state may have further matching rows, whose changes begin the run
             state = self.before(min(chain(mistake.run, mistake.deleted if with_other_deletes else ())).lsn)
-            mistake = self._mistake(later) or mistake
+            mistake = self._mistake(known) or mistake
             if min(mistake.run).lsn > state.position:
                 break
-        return state if state.matches or later else self._last_matching(state), mistake
+        return state if state.matches or known else self._last_matching(state), mistake
 
     def _with_own_rows(self, state: State, mistake: Mistake) -> State:
         """Return a state with only the rows of a mistake; an earlier state, if they had ceased to match."""
@@ -281,58 +271,8 @@ class Search:
         mistake = self._mistake()
         return max(mistake.run).lsn + 1 if mistake else 0
 
-    def _last_writes(self, later: Sequence[Mistake]) -> list[tuple[Write, State, Version]]:
-        """Return the last write of each matching row; after `later` mistakes, only the deletes that they have left."""
-        repairs, changes = self.repairs(), list[tuple[Write, State, Version]]()
-        for state, row in self.sightings():
-            if not (fate := state.fate(row)).is_lost:
-                past = takewhile(lambda each: each.kind is Kind.UPDATED, self.journal.past(row, state.position))
-                if last := next((each for each in chain(fate.writes[::-1], past) if each.lsn not in repairs), None):
-                    changes.append((last, state, row))
-        if not later:
-            return changes
-        done = set[object]().union(*(mistake.rows for mistake in later))
-        # A row that was there again before the last mistake is no part of it.
-        sightings = sorted(self.sightings(), key=lambda each: each[0].position)
-        seen = {state.identity(row): state.position for state, row in sightings if state.position < later[0].last.lsn}
-        return [
-            (write, state, row)
-            for write, state, row in changes
-            if write.kind is Kind.DELETED
-            and state.identity(row) not in done
-            and seen.get(state.identity(row), 0) < write.lsn
-        ]
-
-    def _mistake(self, later: Sequence[Mistake] = ()) -> Mistake | None:
-        if not (changes := self._last_writes(later)):
-            return None
-        last = max(write for write, _, _ in changes)
-        # After a repair, the same rows can have been deleted twice within a pause.
-        repaired = max((lsn for lsn in self.repairs() if lsn < last.lsn), default=0)
-        own = {*runs.chained((write for write, _, _ in changes if write.lsn > repaired), {last})}
-        keys = {state.identity(row) for write, state, row in changes if write in own}
-        mistake, matches = Mistake(last, {*own}, keys), {each: {*each.matches} for each in self.states.values()}
-        dependents: dict[Write, tuple[object, str]] = {}
-        other_runs = set[Write]()
-        for write, state, row in changes:
-            if write in own and write.kind is Kind.DELETED:
-                family = runs.family(state, row, matches[state])
-                mistake.run |= family.run
-                for child, end in family.deleted.items():
-                    if end:
-                        dependents[end] = state.identity(child), state.tables[child.file].root_name
-            elif write not in own and state.identity(row) not in keys:
-                if write.kind is not Kind.DELETED:
-                    mistake.changed.add(write)
-                else:
-                    other_runs |= runs.family(state, row, matches[state]).run
-        if later:
-            mistake.earlier = other_runs
-        since = min(mistake.run).time - LOOK_BACK
-        # Only the last delete of a row counts: it has come back after the others.
-        for write in {*{dependents[each][0]: each for each in sorted(dependents)}.values()} - mistake.run - other_runs:
-            (mistake.deleted if write.time > since else mistake.older)[write] = dependents[write][1]
-        return mistake
+    def _mistake(self, known: Sequence[Mistake] = ()) -> Mistake | None:
+        return mistakes.find(self.states.values(), self.repairs(), known)
 
     def _unseen_before(self, mistake: Mistake, *, is_first: bool) -> int | None:
         """Return the first commit before a run that has deleted rows which may match, or be dependents."""
