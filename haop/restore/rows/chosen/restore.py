@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import islice
 
 from haop.backup.changes import listing
@@ -63,6 +63,7 @@ class Plan:
 
     selections: Sequence[tuple[State, Selection]]  # the latest state first
     moment: str  # those states, in a sentence
+    times: Collection[datetime]  # of the commits that it takes back
     endpoint: Endpoint
     dropped: Sequence[Dropped]  # the columns that are added again
     offers: Sequence[Offer]  # what needs a further consent
@@ -156,6 +157,7 @@ class Planner:
         plan = Plan(
             selections=selections,
             moment=self._moment([state for state, _ in selections]),
+            times={write.time for part, _, _ in selected for write in part.own},
             endpoint=self._endpoint,
             dropped=dropped,
             offers=offers,
@@ -178,7 +180,11 @@ class Planner:
         size = sum(len(value) + 1 for entry in plan.entries for value in entry.pair.old)
         checks.run(Check.ROOM, lambda: room.for_rows(cluster, _COPIES * size))
         checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
-        checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, recovery))
+        if plan.times and plan.entries:
+            uploads = snapshot.of_deleted_uploads(cluster, recovery, min(plan.times), max(plan.times), self._progress)
+        else:
+            uploads = snapshot.of_earlier_rows(cluster, recovery)
+        checks.run(Check.SNAPSHOT, lambda: uploads)
         names = [column.name for column in plan.dropped]
         tables = [pairs.with_columns(each, plan.state, names) for each in description.tables]
         recoveries = [state.recovery for state, _ in plan.selections]
