@@ -116,9 +116,9 @@ def _command(context: Context, request: RowsRequest) -> str:
 
 def _columns(change: Change, rows: Iterable[Values]) -> list[str]:
     """Return today's names of the columns that a change has written in these rows."""
-    state = change.state
+    state, names = change.state, change.state.question.writable()
     written = dict.fromkeys((state.tables[row.edit.old.file].oid, number) for row in rows for number in row.changed)
-    return [*dict.fromkeys(state.question.writable(oid)[number] for oid, number in written)]
+    return [*dict.fromkeys(names[oid][number] for oid, number in written)]
 
 
 def _described(change: Change) -> Iterator[str]:

@@ -153,13 +153,14 @@ def _state_with(search: Search, lsn: int, versions: Collection[Version]) -> Stat
 
 
 def _values(edits: Sequence[Edit], before: State, after: State | None) -> Iterator[Values]:
+    writable = before.question.writable()
     for edit in edits:
         if not (old := _by_number(before, edit.old)):
             continue
         if not edit.new:
             yield Values(edit, old, None)
         elif after and (new := _by_number(after, edit.new)):
-            asked = before.question.writable(before.tables[edit.old.file].oid)
+            asked = writable.get(before.tables[edit.old.file].oid, {})
             yield Values(edit, old, {number: value for number, value in new.items() if number in asked})
 
 

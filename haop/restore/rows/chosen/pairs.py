@@ -111,7 +111,9 @@ def read(link: BoundedConnection, state: State, dropped: Collection[str]) -> Pai
     by_file, rows, unusable = defaultdict[int, list[Version]](list), dict[Version, Pair](), dict[int, str]()
     for version in state.values:
         by_file[version.file].append(version)
-    live = {each.oid: each for each in describe(link, {state.tables[file].root for file in by_file}).tables}
+    earlier = [state.tables[file] for file in by_file]
+    described = describe(link, {table.root for table in earlier}, {table.oid for table in earlier})
+    live = {table.oid: table for table in described.tables}
     for file, versions in by_file.items():
         then = state.tables[file]
         if not (table := live.get(then.oid)):

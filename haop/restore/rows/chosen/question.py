@@ -38,10 +38,14 @@ class Question:
         """The rows, in a sentence."""
         return f"{self.table} where {' '.join(self.condition.split())}"
 
-    def writable(self, oid: int) -> dict[int, str]:
-        """Return the names of the asked columns of a member whose values can return, by their numbers."""
-        columns = (column for table in self.members if table.oid == oid for column in table.writable)
-        return {column.number: column.name for column in columns if not self.columns or column.name in self.columns}
+    def writable(self) -> dict[int, dict[int, str]]:
+        """Return the names of the asked columns whose values can return, by the table's OID and the column's number."""
+        return {
+            table.oid: {
+                each.number: each.name for each in table.writable if not self.columns or each.name in self.columns
+            }
+            for table in self.members
+        }
 
 
 def ask(link: BoundedConnection, database: str, table: str, condition: str, columns: Sequence[str] = ()) -> Question:
