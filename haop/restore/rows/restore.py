@@ -94,7 +94,9 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
         with progress.step("choose the backup"):
             before, after = recoveries.result()
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
-    checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, before))
+    checks.run(
+        Check.SNAPSHOT, lambda: snapshot.of_deleted_uploads(cluster, before, chosen.began, chosen.ended, progress)
+    )
     undos = earlier.find(chosen, {**earlier.recorded(cluster.project, before.repository.history), **marks})
     live = Live(work=chosen, endpoint=endpoint, description=description, recoveries=[before])
     return Plan(scope=chosen, live=live, size=size, before=before, after=after, nearby=beside, earlier=undos)
