@@ -211,10 +211,11 @@ class Actions:
         return self._operations.system_identifier(node)
 
     def report_lost_wal(self, before: WalPosition, now: WalPosition, why: str) -> None:
-        """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""
+        """Report WAL that a primary lost in crash recovery. It cannot be repaired, but its ids are skipped."""
         node, cause = now.node, f"{now.node} recovered from a crash without them"
         loss = Loss(node=node, timeline=now.timeline, begin=now.lsn.position, end=before.lsn.position, why=cause)
         losses.add(self._cluster.project, loss)
+        self._operations.skip_ids(node)
         if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
             self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=loss.extent)
 

@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 
 from haop.agent import maintenance
 from haop.clients.postgres.connection import BoundedConnection, connected, query
+from haop.clients.postgres.sequences import SKIPPED as SKIPPED  # noqa: PLC0414 - for the restores' messages
+from haop.clients.postgres.sequences import skip_statement
 from haop.core.cluster import Cluster
 from haop.core.engines.base import Upgradable
 from haop.core.project import rendering
@@ -18,8 +20,6 @@ from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
 from haop.system.progress import Progress
 
-_STEPS = 100_000
-SKIPPED = f"each sequence skips up to {_STEPS:,} ids ahead"
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
 # last_value is NULL until a new or restarted sequence is used. A short sequence keeps half of its remaining numbers.
 _ADVANCE = (
@@ -34,6 +34,7 @@ _NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --n
 _ANSWER_SECONDS = 120.0
 _PER_ARGUMENT = 2_000  # Linux allows 128 KiB for an argument
 _NAMES_SHOWN = 5
+_EMPTY_RESULT = "DO $$ BEGIN EXECUTE format('COPY (SELECT WHERE false) TO %L', current_setting('haop.result')); END $$;"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,7 @@ def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]
                 former = {name: _hold(cluster, endpoint, name, sessions) for name in _databases(cluster, endpoint)}
                 say("inserts wait from here on")
                 keep = query("restore/keep_sequences").format(
-                    position=_position(), sequences=query("restore/sequences").rstrip()
+                    position=query("restore/sequence_position").rstrip(), sequences=query("restore/sequences").rstrip()
                 )
                 lines = _run(cluster, node, keep, former)
         except HaopError as error:
@@ -88,7 +89,7 @@ def skip_ahead(cluster: Cluster, node: str, progress: Progress) -> None:
     """Advance the sequences of the restored data beside `node` past the ids that the lost data may have issued."""
     try:
         with progress.step("skip ids ahead"):
-            _run(cluster, node, query("restore/skip_sequences").format(position=_position(), steps=_STEPS), {})
+            _run(cluster, node, f"\n{skip_statement()}\n{_EMPTY_RESULT}", {})  # An empty line ends a transaction.
     except HaopError as error:
         hint = f"{_NOT_KEPT_HINT} (for a lost machine: --no-skip-ids)"
         raise HaopError(f"cannot skip ids ahead, so the data were not restored: {error.message}", hint=hint) from error
@@ -131,10 +132,6 @@ def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitSta
         rows = link.execute(query("restore/sequences")).fetchall()
         sessions.enter_context(stack.pop_all())
     return [f"{oid}:{name}:{last}" for oid, name, last in rows]
-
-
-def _position() -> str:
-    return query("restore/sequence_position").rstrip()
 
 
 def _run(cluster: Cluster, node: str, statements: str, former: Mapping[str, Sequence[str]]) -> list[str]:

@@ -54,6 +54,7 @@ REPORT
                 if [ "$was" = false ] && ! writes_go_to_standby && ! leads_to writes "$nowhere"; then continue; fi
                 if route_writes "$1" "$2" "$timeline" "$database"; then was=false; else sleep 1; fi
                 ;;
+            closed) was=NULL; remove_standby "$1" "$2"; sleep 0.1 ;;
             fenced) was=NULL; close_routes "$1" "$2" || true; sleep 1 ;;
             *) was=NULL; rm -f "$state/primary-$1-$2"; remove_standby "$1" "$2"; sleep 1 ;;
         esac

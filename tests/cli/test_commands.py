@@ -41,7 +41,7 @@ SPEC_KEYS = {
     "databases": {"name", "owner", "extensions"},
     "roles": {"name"},
     "nodes": {"name", "port"},
-    "guard": {"enabled", "service", "stopped_after", "salvage", "rebuild", "metrics"},
+    "guard": {"enabled", "service", "stopped_after", "salvage", "skip_ids", "rebuild", "metrics"},
     "objectives": {"write_recovery", "read_recovery", "lost_writes"},
     "drills": {"every"},
     "notify": set(),
@@ -508,6 +508,7 @@ def test_manual_failover_and_rejoin(haop: Haop, shop: Cluster) -> None:
         "fence": ["db1"],
         "risk": None,
         "salvaged": [],
+        "skipped_ids": False,
     }
     assert "plan: fence db1, then promote db2" in haop("-C", "shop", "failover", "--dry-run").out
     assert not shop.runtime.state("db1").fenced, "a plan changes nothing"

@@ -82,6 +82,7 @@ KEYS = [
     ("guard.metrics", 9788, NEITHER, LOCAL),
     ("guard.rebuild", True, NEITHER, LOCAL),
     ("guard.salvage", False, NEITHER, LOCAL),
+    ("guard.skip_ids", False, NEITHER, LOCAL),
     ("guard.service", True, ("copy",), COMPOSE),
     ("guard.stopped_after", "9s", NEITHER, LOCAL),
     ("local.bindir", "/opt/postgres", NEITHER, COMPOSE),

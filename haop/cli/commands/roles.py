@@ -101,11 +101,12 @@ def failover(
     make it primary again with --to NODE.
 
     With durability sync, a node that may lack acknowledged writes needs --accept-loss, also if you name it. haop then
-    shows what each node has. After a promotion that may have lost writes, haop status reports commits-lost.
+    shows what each node has. After a promotion that may have lost writes, haop status reports commits-lost, and
+    the sequences skip ahead before clients can log in, unless haop.toml has skip_ids = false under [guard].
 
     \b
-    Exit codes: 0 promoted; 1 fenced, but no standby promoted; 2 refused: a primary answers, or writes may be lost;
-    3 promoted, but acknowledged writes may be lost; 4 no standby answers.
+    Exit codes: 0 promoted; 1 fenced, but no standby promoted, or promoted, but ids not skipped; 2 refused: a primary
+    answers, or writes may be lost; 3 promoted, but acknowledged writes may be lost; 4 no standby answers.
 
     \b
     Examples:
@@ -135,6 +136,8 @@ def failover(
             cluster.accounts.sessions.close_idle()
         plan = operation.execute(cluster, to, results.event_printer(), accept_loss=accept_loss, without=plan.without)
     show(results.failover(plan, done=not dry_run), as_json)
+    if plan.skip_failure:
+        raise plan.skip_failure
 
 
 @Policy(also_on=(), lock="needs etcd", destroys=When(unless=("dry_run",)), in_copied_folder="runs", traits=())

@@ -32,11 +32,15 @@ def failover(plan: Promotion, *, done: bool) -> Result:
         "fence": plan.fence,
         "old_primary": plan.fence[0] if len(plan.fence) == 1 else None,
         "risk": plan.risk,
+        "skipped_ids": plan.skipped_ids,
         "salvaged": [_salvage_document(each) for each in plan.salvaged],
     }
     if not done:
         return Result([f"plan: {failover_summary(plan)}"], document)
-    return Result([f"{plan.node} is primary", *_next_steps(plan)], document, 0 if plan.confirmed else 3)
+    lines = [f"{plan.node} is primary", *_next_steps(plan)]
+    if plan.skip_failure:  # The command ends with that error, and its document.
+        return Result(lines)
+    return Result(lines, document, 0 if plan.confirmed else 3)
 
 
 def standby(schema: str, node: str, plan: str, decision: str | None, *, done: bool) -> Result:
@@ -71,7 +75,8 @@ def _next_steps(plan: Promotion) -> list[str]:
     damaged = {each.node for each in plan.salvaged if each.damaged}
     commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
     lost = [] if plan.confirmed else [f"lost: {plan.loss}; see haop status"]
-    return [*plan.salvage_summaries, *lost] + [
+    skipped = ["the sequences have skipped ahead, so that no lost id is issued again"] if plan.skipped_ids else []
+    return [*plan.salvage_summaries, *lost, *skipped] + [
         f"make {node} a standby: haop {command} {node}" for node, command in commands.items()
     ]
 

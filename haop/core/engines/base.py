@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal, Protocol, TypeAlias, TypeVar, runtime_checkable
 
+from haop.errors import HaopError
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -352,6 +353,9 @@ class GuardOperations(Protocol):
     def finish_promotion(self, primary: str) -> str:
         """Clean up after a promotion, and repoint the standbys. Returns which discarded WAL was kept."""
 
+    def skip_ids(self, primary: str) -> None:
+        """Skip the sequences ahead on a primary that has lost commits, and that clients already use."""
+
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         """With durability sync, make the streaming standbys the synchronous ones. Returns the changes.
 
@@ -388,6 +392,8 @@ class Promotion:
     reinstated: bool = False  # a former primary; unless `confirmed`, without the writes of later primaries
     without: tuple[str, ...] = ()  # abandoned hosts; they must not start again with their data
     confirmed: bool = False  # that node has every acknowledged commit
+    skipped_ids: bool = False  # the sequences have skipped the ids that lost commits may have had
+    skip_failure: HaopError | None = None
     risk: str | None = None  # why it may lack some; in a plan only with `--accept-loss`, and before the salvage
     candidates: Mapping[str, str] = field(default_factory=dict)  # what each node has; read only if writes may be lost
 
@@ -504,6 +510,9 @@ class Following(Replaceable, Protocol):
 
     def promote_follower(self, *, is_lossless: bool) -> None:
         """Make the follower's node the primary, unless it is. `is_lossless`: it has the other cluster's last record."""
+
+    def finish_skip(self, name: str) -> None:
+        """Skip ids ahead if that is due and the node is primary, and open the node to clients."""
 
     def reinstate_primary(self, former: str) -> None:
         """Start the last primary again, after `former` was fenced for a hand-over."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from haop.core.project import Project
 from haop.core.state.record import Damaged
-from haop.core.state.records.failover import DISCARDED_COMMITS, LOSSES_FOLDER, OPEN_LOSSES, Loss
+from haop.core.state.records.failover import DISCARDED_COMMITS, LOSSES_FOLDER, OPEN_LOSSES, UNSKIPPED_IDS, Loss
 from haop.core.state.records.operations import SALVAGE
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
@@ -214,6 +214,7 @@ def reserve(project: Project) -> None:
     """Try to reserve disk space for the record of lost commits: the disk may be full when the record is needed."""
     with suppress(OSError), _locked(project):
         OPEN_LOSSES.reserve(project)
+        UNSKIPPED_IDS.reserve(project)
 
 
 @contextmanager

@@ -141,6 +141,7 @@ class GuardSpec:
     enabled: bool = True
     service: bool = False  # on Compose it is a service of the stack, where that can work; else a process of the host
     salvage: bool = True  # before a promotion, replay the WAL that only the dead primary has
+    skip_ids: bool = True  # after a loss of commits, skip the sequences ahead
     rebuild: bool = False  # clone a node again if it cannot rejoin otherwise
     stopped_after_seconds: float = _STOPPED_SECONDS  # a primary is replaced if it is stopped for so long
     metrics: int = 0  # the port of the guard's Prometheus metrics on this machine; 0: none
@@ -151,6 +152,7 @@ class GuardSpec:
             enabled=table.flag("enabled", default=True),
             service=table.flag("service", default=False),
             salvage=table.flag("salvage", default=True),
+            skip_ids=table.flag("skip_ids", default=True),
             rebuild=table.flag("rebuild", default=False),
             stopped_after_seconds=table.duration("stopped_after", _STOPPED_SECONDS),
             metrics=table.integer("metrics", at_least=0, at_most=65535, default=0),

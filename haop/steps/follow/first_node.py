@@ -20,12 +20,17 @@ _ATTEMPTS = 12
 
 def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
     """Promote the follower's node, and return the cluster with the new primary's passwords. Safe to repeat."""
-    with ExitStack() as access:
-        _end_recovery(cluster, access, is_lossless=is_lossless)
-        endpoint = cluster.runtime.endpoint(cluster.project.spec.nodes[0].name)
-        with connected(endpoint, cluster.accounts.admin, answer_seconds=30) as primary:
-            reconciled = passwords.reconcile(cluster, primary)
-            _warn_of_limits(primary)
+    name, reconciled = cluster.project.spec.nodes[0].name, cluster
+    try:
+        with ExitStack() as access:
+            _end_recovery(cluster, access, is_lossless=is_lossless)
+            with connected(cluster.runtime.endpoint(name), cluster.accounts.admin, answer_seconds=30) as primary:
+                reconciled = passwords.reconcile(cluster, primary)
+                _warn_of_limits(primary)
+    finally:
+        if not is_lossless:  # Only now, because the certificate admits haop to one database only.
+            with tolerated(f"{name} may refuse clients until haop up"):
+                follower.engine_of(reconciled).finish_skip(name)
     if reconciled is not cluster:
         reconciled = apply(reconciled, NO_PROGRESS).cluster
     if reconciled.project.spec.application.shares_machine:

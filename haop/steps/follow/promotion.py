@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from haop.core.cluster import Cluster
 from haop.core.operations import outage, status, up
 from haop.core.operations.apply import apply
-from haop.core.project import Project, config_file, intent, load, losses
+from haop.core.project import Project, config_file, intent, load, losses, unskipped_ids
 from haop.core.project.audit import audited
 from haop.core.state.records import pairing, replacement
 from haop.core.state.records.failover import Loss
@@ -37,7 +37,7 @@ class Promoted:
     cluster: Cluster
     assessment: status.Assessment
     command: str | None = None  # starts the application, if that is left to the operator
-    failure: HaopError | None = None  # of the application
+    failure: HaopError | None = None  # of the application, or of the skip of ids
 
 
 def run(cluster: Cluster, plan: PromotionPlan, progress: Operator) -> Promoted:
@@ -113,6 +113,7 @@ def _run(cluster: Cluster, plan: PromotionPlan, progress: Operator, before: Clus
     config_file.save_edits(cluster.project)  # `haop up` may have to complete it
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
     _reinstate_primary(cluster, progress)
+    first_skip_failure = None if is_source else unskipped_ids.failure(project)  # `up` tries it again
     is_served = serving.serve(cluster)
     cluster = last_changes.create_or_drop_new_sidecars(cluster, before, progress)
     # The data may need a limit that the source had raised by ALTER SYSTEM, as for a prepared transaction.
@@ -128,7 +129,11 @@ def _run(cluster: Cluster, plan: PromotionPlan, progress: Operator, before: Clus
         restarts = (each for each in assessment.findings if each.code == "restart-needed")  # only `up` finds it
         found = status.observe(cluster)
         assessment = replace(found, findings=(*found.findings, *restarts), refused_writes=assessment.refused_writes)
-    return Promoted(cluster, assessment, serving.command, serving.failure)
+    skip_failure = unskipped_ids.failure(project)
+    if first_skip_failure and not skip_failure:
+        hint = "a second attempt has skipped them; look at the rows that clients wrote in between: haop events"
+        skip_failure = HaopError(first_skip_failure.message, hint=hint)
+    return Promoted(cluster, assessment, serving.command, serving.failure or skip_failure)
 
 
 def _reinstate_primary(cluster: Cluster, progress: Progress) -> None:
@@ -172,6 +177,8 @@ def _claim(
             paired, stage=stage, term=term, is_lossless=is_lossless, awaits_divergence=not is_lossless, divergence=None
         )
 
+    if not is_lossless:
+        unskipped_ids.require(project)
     pairing.update(project.records, claimed)
 
 

@@ -9,6 +9,7 @@ from typing import Any
 from haop.application import stopping
 from haop.application.override_record import override_of
 from haop.clients.docker.daemon import Docker
+from haop.clients.postgres import sequences
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration
 from haop.core.project import Project, data_version
@@ -156,9 +157,14 @@ def with_application(
     promotion = replace(
         promotion, services=services, next_term=term, starts_application=is_agreed if start is None else start
     )
-    return replace(
-        promotion, lines=(*promotion.lines, *_image_lines(project, promotion), *_application_lines(project, promotion))
-    )
+    more = (*_id_lines(project, promotion), *_image_lines(project, promotion), *_application_lines(project, promotion))
+    return replace(promotion, lines=(*promotion.lines, *more))
+
+
+def _id_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:
+    may_lose_commits = promotion.must_confirm_peer_off or promotion.way is PromotionKind.FENCING
+    if may_lose_commits and project.spec.guard.skip_ids:
+        yield f"if commits may be lost, {sequences.SKIPPED}"
 
 
 def _application_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 
 from haop.clients.postgres.replication import StandbyPosition
 from haop.core.engines.base import Salvage
-from haop.core.engines.streaming import failover, guard_actions, members, recovery, salvage, unconfirmed_standbys
+from haop.core.engines.streaming import failover, guard_actions, ids, members, recovery, salvage, unconfirmed_standbys
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.promotions import Promotions
 from haop.core.engines.streaming.sync_standbys import SyncState
-from haop.core.project import losses
+from haop.core.project import losses, unskipped_ids
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.history import History
@@ -96,6 +96,9 @@ class Engine(Members):
         return "it ended"
 
     def clean_up_promotion(self, name):
+        pass
+
+    def finish_skip(self, name):
         pass
 
     def repoint(self, standby, primary):
@@ -298,6 +301,9 @@ def replace_input_and_output(patched) -> None:
         (recovery, "wait_until", wait_until),
         (guard_actions, "guard_hold", SimpleNamespace(await_promotion_allowed=lambda _: None)),
         (losses, "add", lambda project, _: setattr(project.world, "reported", True)),
+        (unskipped_ids, "require", lambda _: False),
+        (unskipped_ids, "is_due", lambda _: False),
+        (ids, "finish", lambda *_: None),
         (losses, "add_discarded", lambda *_: None),
         (unconfirmed_standbys, "_read", lambda project: project.behind),
         (unconfirmed_standbys, "_write", lambda project, record: setattr(project, "behind", record)),

@@ -16,7 +16,7 @@ from haop.core.engines.streaming.following import await_streaming
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.rejoin import rejoin
 from haop.core.engines.work import MAY_BE_STARTING
-from haop.core.project import claims, guard_hold, intent
+from haop.core.project import claims, guard_hold, intent, unskipped_ids
 from haop.errors import DeadlineExceeded, Degraded, HaopError, NodeEnded, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
@@ -140,6 +140,7 @@ class _Converging:
             self.await_primary()
         with guard_hold.hold(project):  # both would spoil a promotion
             self.require_one_primary()
+            unskipped_ids.require_again(project)
             recovery.repoint_standbys(self.members)
         guard_hold.end_hold_until_primary(project)
         with self.progress.step("set up roles and slots"):

@@ -21,7 +21,7 @@ from haop.core.engines.streaming.guard_actions import StreamingGuardOperations
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.shutdown import stop_cleanly
 from haop.core.engines.streaming.switchover import Switchover
-from haop.core.project import guard_hold, losses
+from haop.core.project import guard_hold, losses, unskipped_ids
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.service import Service, State
@@ -39,7 +39,7 @@ class StreamingEngine(Members):
         """Refuse nothing: this engine can apply every change of `haop.toml`."""
 
     def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:
-        return ()
+        return (*unskipped_ids.findings(self.project),) if status.primary else ()
 
     def converge(
         self,

@@ -6,6 +6,8 @@ marker is flushed, read back, and checked again just before the promotion.
 
 With sync, no standby is promoted if the record of who may have confirmed commits can be neither written nor removed.
 
+If commits may be lost, the sequences skip ahead before a client can log in; see `ids`.
+
 Nothing delays the replay before a promotion: paused replay is resumed, sessions that block it are ended, and a replay
 delay is suspended. The settings are restored afterwards, even if haop was killed in between.
 """
@@ -20,11 +22,11 @@ from typing import Self
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
-from haop.core.engines.streaming import candidates, hints, promotions, recovery, unconfirmed_standbys
+from haop.core.engines.streaming import candidates, hints, ids, promotions, recovery, unconfirmed_standbys
 from haop.core.engines.streaming.archive import ArchivedWal
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.salvage import salvage_wal
-from haop.core.project import losses
+from haop.core.project import losses, unskipped_ids
 from haop.core.project.audit import record
 from haop.core.state.records.failover import Loss
 from haop.errors import HaopError, NoPrimary, Refused
@@ -150,7 +152,8 @@ class Failover:
 
         Args:
             progress: unused.
-            note: called with "fenced", "salvaged" (if WAL was salvaged), "promoting", "promoted", "follows ...".
+            note: called with "fenced", "salvaged" (if WAL was salvaged), "promoting", "promoted", "skipped ids"
+                (if commits may be lost), "follows ...".
 
         Raises:
             HaopError: no standby was promoted; the message says whether the primary is fenced.
@@ -187,8 +190,10 @@ class Failover:
             members.data.fence(each)
         if not planned.confirmed:
             self._give_up_later_timelines(status, planned)
+            unskipped_ids.require(members.project)
+        skips_ids = unskipped_ids.is_due(members.project)
         recovery.reinstate(members, name)
-        return planned
+        return self._with_skip_result(planned, unskipped_ids.failure(members.project)) if skips_ids else planned
 
     def _give_up_later_timelines(self, status: ClusterStatus, planned: Promotion) -> None:
         """Report the loss. The node goes on with its old timeline, so a later one would count as more advanced."""
@@ -291,7 +296,14 @@ class Failover:
             if loss:
                 self._record_loss(done)
                 losses.add(self._members.project, loss)
+            project = self._members.project
+            # An earlier failover may have left its skip undone.
+            skips_ids = unskipped_ids.require(project) if loss else unskipped_ids.is_due(project)
+            if skips_ids:
+                ids.close_standby(self._members, planned.node)
             self._members.promote(standby, status, planned.node, self._note)
+            if skips_ids:
+                done = self._with_skip_result(done, ids.skip_ahead(self._members, planned.node))
         except BaseException:
             self._clean_up(planned.node)
             raise
@@ -300,6 +312,10 @@ class Failover:
         self._members.repoint_standbys(status, planned.node, self._note)
         self._clean_up(planned.node)
         return done
+
+    def _with_skip_result(self, done: Promotion, failure: HaopError | None) -> Promotion:
+        self._note("has not skipped ids" if failure else "skipped ids", done.node)
+        return replace(done, skipped_ids=not failure, skip_failure=failure)
 
     def _require_all_writes(self, status: ClusterStatus, done: Promotion, own: History) -> Verdict:
         """Apply the promotion rule to the standby, with the WAL that it has after the salvage.
@@ -395,6 +411,7 @@ class Failover:
     def _clean_up(self, name: str) -> None:
         """Clean up after the promotion. If that fails, the next failover, the guard or a rejoin cleans up."""
         try:
+            self._members.finish_skip(name)
             self._members.clean_up_promotion(name)
         except (HaopError, OSError) as error:
             self._note(f"cleanup failed: {error}", name)

@@ -3,8 +3,9 @@
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
 from haop.core.engines.base import REJOIN_SECONDS, ignore_event
-from haop.core.engines.streaming import recovery
+from haop.core.engines.streaming import ids, recovery
 from haop.core.engines.streaming.members import Members
+from haop.core.project import unskipped_ids
 from haop.errors import ConnectionFailed, NodeEnded
 from haop.model.server import Role
 from haop.model.service import State
@@ -43,7 +44,10 @@ def start(members: Members, cloning: WorkProbe, *, rebuild: bool) -> None:
 
 
 def promote(members: Members, *, is_lossless: bool) -> None:
-    """Make the node the primary, with whatever WAL it has. Safe to repeat."""
+    """Make the node the primary, with whatever WAL it has. Safe to repeat.
+
+    If a skip of ids is due, the node stays closed to clients until `Members.finish_skip`.
+    """
     name = members.spec.nodes[0].name
     node = members.observe().node(name)
     if is_paused := isinstance(node, Reachable) and node.server.replay_paused:
@@ -53,6 +57,8 @@ def promote(members: Members, *, is_lossless: bool) -> None:
         if members.runtime.state(name).fenced:
             members.runtime.stop(name)  # its script waits for the other cluster, or clones it
             members.data.cancel_rebuild(name)
+            if unskipped_ids.is_due(members.project):  # It may have the data of a primary.
+                ids.close_stopped(members, name)
             members.data.reinstate(name)
         _run(members, name, list)
     status = members.observe()
@@ -69,6 +75,8 @@ def promote(members: Members, *, is_lossless: bool) -> None:
         replication.restore_overrides(connection)
         if whole.sync_strict:
             replication.set_synchronous(connection, [each.name for each in whole.nodes[1:]])
+        if unskipped_ids.is_due(members.project):
+            ids.close_standby(members, name)
         members.promote(connection, status, name, ignore_event)
 
 

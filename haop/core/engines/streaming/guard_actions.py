@@ -11,12 +11,12 @@ from haop.clients.postgres import control, observe, replication
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.engines import discarded_wal
 from haop.core.engines.base import DiskState, EventCallback, Promotion
-from haop.core.engines.streaming import converge, following, recovery, unconfirmed_standbys
+from haop.core.engines.streaming import converge, following, ids, recovery, unconfirmed_standbys
 from haop.core.engines.streaming.failover import Failover, PromotionPolicy
 from haop.core.engines.streaming.following import restart_as_standby
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.sync_standbys import SyncStandbys
-from haop.core.project import claims, guard_hold, losses
+from haop.core.project import claims, guard_hold, losses, unskipped_ids
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
@@ -126,6 +126,10 @@ class StreamingGuardOperations:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
             recovery.repoint_standbys(members, but=claims.claimed_services(members.project))
         return discarded_wal.collect(members.project, members.data).removeprefix("; ")
+
+    def skip_ids(self, primary: str) -> None:
+        if unskipped_ids.require(self._members.project):
+            ids.skip_ahead(self._members, primary)
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         return self._sync_standbys.reconcile(

@@ -11,7 +11,7 @@ from haop.clients.postgres.settings import with_endpoint
 from haop.core.accounts import Accounts
 from haop.core.engines.base import EventCallback
 from haop.core.engines.nodes import Nodes
-from haop.core.engines.streaming import node_log, node_service, promotions, unconfirmed_standbys
+from haop.core.engines.streaming import ids, node_log, node_service, promotions, unconfirmed_standbys
 from haop.core.engines.streaming.archive import ArchivedWal
 from haop.core.engines.streaming.promotions import Promotions
 from haop.core.project import Project, Secrets, applied
@@ -121,6 +121,11 @@ class Members(Nodes):
             replication.restore_overrides(connection)
             replication.fill_histories(connection)
         self.data.unshare_files(name)
+
+    def finish_skip(self, name: str) -> None:
+        """Skip ids ahead if that is due and the node is primary, and open the node to clients. Safe to repeat."""
+        with self.connected(name) as connection:
+            ids.finish(self, name, connection)
 
     def promote(self, connection: BoundedConnection, status: ClusterStatus, name: str, note: EventCallback) -> None:
         """Promote the standby of this connection, and create a slot for each other node. Every other primary is fenced.

@@ -4,8 +4,9 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from haop.clients.postgres import control, replication
-from haop.core.engines.streaming import candidates, following, hints
+from haop.core.engines.streaming import candidates, following, hints, ids
 from haop.core.engines.streaming.members import Members
+from haop.core.project import unskipped_ids
 from haop.errors import DeadlineExceeded, HaopError, NodeEnded, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.promotion import AcceptedLoss
@@ -85,10 +86,12 @@ def repoint_standbys(members: Members, *, but: Collection[str] = ()) -> None:
     if primary := status.primary:
         with members.connected(primary.name) as connection:
             replication.fill_histories(connection)
+            ids.finish(members, primary.name, connection)
         for node in status.nodes:
             if not isinstance(node, Reachable) and node.name not in but:
                 following.follow_primary(members, status, node.name)
         for standby in status.standbys:
+            members.finish_skip(standby.name)
             members.clean_up_promotion(standby.name)
             if standby.name not in but and not status.streams(standby.name) and not status.diverged(standby):
                 members.repoint(standby.name, primary.name)
@@ -140,6 +143,8 @@ def reinstate(members: Members, name: str) -> None:
     if rival := next((n for n in others if members.may_be_primary(n)), None):
         raise Refused(f"cannot make {name} primary again: {rival} has a primary's data, too", hint="haop status")
     members.promotions.settle(name)  # before it accepts writes: haop may be killed at any moment
+    if skips_ids := unskipped_ids.is_due(members.project):
+        ids.close_stopped(members, name)
     if runtime.state(name).fenced:
         members.data.reinstate(name)
     runtime.start(members.services()[name])
@@ -151,6 +156,8 @@ def reinstate(members: Members, name: str) -> None:
         hint=f"haop logs --node {name}",
         progress=lambda: members.work(name),
     )
+    if skips_ids:
+        ids.skip_ahead(members, name)
 
 
 def accepts_writes(node: NodeStatus) -> bool:

@@ -125,6 +125,23 @@ DISCARDED_COMMITS = Record(
     deleted=Deleted.WITH_DATA,
     repair="remove the file",
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnskippedIds:
+    """The skip of the sequences that a loss of commits requires."""
+
+    databases: tuple[str, ...] = ()  # those that are left; none: all
+    failure: str | None = None  # None: the skip is yet to be tried
+
+
+UNSKIPPED_IDS = Record(
+    "losses/ids.json",
+    UnskippedIds,
+    about="The databases whose sequences have yet to skip ahead after a loss of commits.",
+    deleted=Deleted.WITH_DATA,
+    reserved=True,
+)
 UNCONFIRMED_STANDBYS = Record(
     "guard/behind.json",
     dict[str, Any],
