@@ -12,14 +12,13 @@ from pathlib import Path
 from haop.agent import diverged_wal, etcd, promotion_record, start, wal_saver
 from haop.agent.diverged_wal import Span
 
-_POLL_SECONDS = 2.0
+_POLL_SECONDS, _PROMOTION_POLL_SECONDS = 2.0, 0.05
+_TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) WHERE NOT pg_is_in_recovery()"
 
 
 def mark(config: etcd.Document, *, is_promoted: bool) -> None:
-    """Record the timeline of this primary; Patroni calls back while the promotion is under way."""
-    keys, data = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"])
-    newest = max((int(path.stem, 16) for path in data.glob("pg_wal/" + "[0-9A-F]" * 8 + ".history")), default=1)
-    timeline = newest + 1 if (data / "standby.signal").exists() else newest
+    """Record the timeline of this primary."""
+    keys, timeline = etcd.Keys.of_patroni(config), _await_timeline(config)
     value = json.dumps({"system": wal_saver.read(keys, "initialize").get("initialize"), "timeline": timeline})
     wal_saver.write(keys, _key(config), value)
     if is_promoted:
@@ -65,6 +64,18 @@ def report_missing_data(config: etcd.Document, conninfo: str) -> None:
 def last_shared(primary: Sequence[Span], timeline: int) -> Span | None:
     """The span of the primary's history at whose end it left the former primary of that timeline."""
     return next((span for span in reversed(primary[:-1]) if span.timeline <= timeline), None)
+
+
+def _await_timeline(config: etcd.Document) -> int:
+    """Wait until the server is primary, and return its timeline. Patroni's next callback ends the wait.
+
+    Patroni calls back while the promotion is under way, and the files do not show how far that has come.
+    """
+    while not (answer := promotion_record.ask_server(config, _TIMELINE)).stdout.strip():
+        if answer.returncode:
+            wal_saver.log(f"cannot ask the new primary for its timeline: {answer.stderr.strip()}")
+        time.sleep(_POLL_SECONDS if answer.returncode else _PROMOTION_POLL_SECONDS)
+    return int(answer.stdout, 16)
 
 
 def _timeline(folder: Path) -> int:

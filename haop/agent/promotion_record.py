@@ -57,6 +57,14 @@ def _at_election(keys: etcd.Keys, node: str) -> dict[str, str]:
 
 
 def _settings(config: etcd.Document) -> str | None:
+    done = ask_server(config, commit_settings.QUERY)
+    if done.returncode:
+        wal_saver.log(f"cannot read the settings of synchronous_commit: {done.stderr.strip()}")
+    return commit_settings.reason(done.stdout.splitlines())
+
+
+def ask_server(config: etcd.Document, statement: str) -> "subprocess.CompletedProcess[str]":
+    """Run a statement as the superuser on the server of this patroni.yml."""
     settings = config["postgresql"]
     account = settings["authentication"]["superuser"]
     login = {
@@ -67,8 +75,5 @@ def _settings(config: etcd.Document) -> str | None:
         "PGDATABASE": settings["database"],
         "PGCONNECT_TIMEOUT": "10",
     }
-    psql = [str(Path(settings["bin_dir"], "psql")), "-XAtw", "-c", commit_settings.QUERY]
-    done = subprocess.run(psql, check=False, capture_output=True, text=True, errors="replace", env=os.environ | login)
-    if done.returncode:
-        wal_saver.log(f"cannot read the settings of synchronous_commit: {done.stderr.strip()}")
-    return commit_settings.reason(done.stdout.splitlines())
+    psql = [str(Path(settings["bin_dir"], "psql")), "-XAtw", "-c", statement]
+    return subprocess.run(psql, check=False, capture_output=True, text=True, errors="replace", env=os.environ | login)
