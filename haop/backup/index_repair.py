@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from haop.clients.postgres.collations import used_collations_query
 from haop.clients.postgres.connection import query
 
 _UNIQUE_VIOLATION, _EXCLUSION_VIOLATION = "23505", "23P01"
@@ -61,4 +62,5 @@ class IndexRepair:
 
 def script() -> str:
     """Return the script for psql that `repair_indexes` runs in each database."""
-    return query("backup/repair_indexes").replace("{used_collations}", query("used_collations").rstrip())
+    repair = query("backup/repair_indexes").replace("{hypertables}", query("hypertables").rstrip())
+    return repair.replace("{used_collations}", used_collations_query())

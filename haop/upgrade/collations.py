@@ -3,7 +3,8 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from haop.clients.postgres.connection import connected, query
+from haop.clients.postgres.collations import used_collations_query
+from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
 from haop.core.engines.nodes import observe_after_stall
 from haop.errors import ConnectionFailed
@@ -25,7 +26,7 @@ def collations_in_use(cluster: Cluster, node: str, names: Sequence[str]) -> list
         login = replace(cluster.accounts.admin, database=name)
         with connected(cluster.runtime.endpoint(node), login, answer_seconds=300) as link:
             link.accept_any_bytes()
-            found += [Collation(name, *row) for row in link.execute(query("used_collations"))]
+            found += [Collation(name, *row) for row in link.execute(used_collations_query().encode())]
     return found
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
+from haop.clients.postgres.collations import used_collations_query
 from haop.clients.postgres.connection import BoundedConnection, error_summary, query
 from haop.core.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
@@ -115,7 +116,7 @@ def examine_primary(cluster: Cluster) -> Source:
     for database, link in sessions.each_database(cluster):
         for name, version in link.execute("SELECT extname::text, extversion FROM pg_extension"):
             extensions.setdefault((name, version), []).append(database)
-        collations += [Collation(database, *row) for row in link.execute(query("used_collations"))]
+        collations += [Collation(database, *row) for row in link.execute(used_collations_query().encode())]
         unlogged += [f"{name} of {database}" for (name,) in link.execute(_UNLOGGED)]
     with sessions.on_primary(cluster) as link:
         cursor = link.execute(query("upgrade/cluster"), [[*OF_RESULTS]])

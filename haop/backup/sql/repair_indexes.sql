@@ -15,6 +15,9 @@ SELECT coalesce(json_agg(used), '[]') AS changed FROM (
 SELECT coalesce(json_agg(format('%s.%I', relnamespace::regnamespace, relname)), '[]') AS of_architecture
 FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
 WHERE :'other_architecture' <> '' AND indexrelid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND indisready
+    AND indrelid NOT IN (
+{hypertables}
+    )
     AND EXISTS (
         SELECT FROM pg_opclass WHERE oid = ANY (indclass) AND (
             opcname IN ('gin_trgm_ops', 'gist_trgm_ops') AND current_setting('server_version_num')::int < 180000

@@ -20,7 +20,9 @@ WITH used AS (
 SELECT id, provider, locale, recorded, actual,
     ARRAY(SELECT format('%s.%I', relnamespace::regnamespace, relname)
         FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
-        WHERE indexrelid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND indisready AND (
+        WHERE indexrelid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND indisready AND indrelid NOT IN (
+{hypertables}
+        ) AND (
             id = ANY (indcollation)
             OR concat(indexprs, indpred) ~ (':inputcollid ' || id || '\M')
             -- These keys compare text, but have no collation themselves.
