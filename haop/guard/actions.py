@@ -11,7 +11,7 @@ from typing import Any
 
 from haop.core.cluster import Cluster
 from haop.core.engines.base import QUIET_SECONDS, GuardOperations
-from haop.core.project import guard_hold, intent, losses, planned_work
+from haop.core.project import guard_hold, intent, losses, planned_work, unskipped_ids
 from haop.core.state.records.failover import Loss
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import process
@@ -211,11 +211,11 @@ class Actions:
         return self._operations.system_identifier(node)
 
     def report_lost_wal(self, before: WalPosition, now: WalPosition, why: str) -> None:
-        """Report WAL that a primary lost in crash recovery. It cannot be repaired, but its ids are skipped."""
+        """Report WAL that a primary lost in crash recovery. The next cleanup skips the ids of its commits."""
         node, cause = now.node, f"{now.node} recovered from a crash without them"
         loss = Loss(node=node, timeline=now.timeline, begin=now.lsn.position, end=before.lsn.position, why=cause)
         losses.add(self._cluster.project, loss)
-        self._operations.skip_ids(node)
+        unskipped_ids.require(self._cluster.project)
         if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
             self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=loss.extent)
 

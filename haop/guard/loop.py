@@ -222,6 +222,7 @@ class Guard:
         self._position = WalPosition(node, system, timeline, flushed)
         if before and (why := self._position.lost_since(before)):
             self._actions.report_lost_wal(before, self._position, why)
+            self._view = replace(self._view, cleaned_up=None)
 
     def _check_maintenance(self, *, is_stopped: bool) -> None:
         project, before = self._cluster.project, self._drill

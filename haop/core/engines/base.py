@@ -353,9 +353,6 @@ class GuardOperations(Protocol):
     def finish_promotion(self, primary: str) -> str:
         """Clean up after a promotion, and repoint the standbys. Returns which discarded WAL was kept."""
 
-    def skip_ids(self, primary: str) -> None:
-        """Skip the sequences ahead on a primary that has lost commits, and that clients already use."""
-
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         """With durability sync, make the streaming standbys the synchronous ones. Returns the changes.
 

@@ -154,8 +154,9 @@ def test_no_route_and_no_database_issues_an_id_twice(runtime, folder, haop):
         clients.await_writes([*routes, "standby"])
         assert clients.issued_twice() == []
         assert (done.code, json.loads(done.out)["skipped_ids"]) == (3, True), done
-        skipped = "SELECT count(*) FROM pg_sequences WHERE last_value >= 100000"
-        assert support.sql(shop, "db2", skipped, database=OTHER) == [(MANY + 1,)]
+        with support.connect(shop, "db2", superuser) as session:
+            following = {session.execute(f"SELECT nextval('t{i}_id_seq')").fetchone() for i in range(1, MANY + 1)}
+        assert following == {(100_001,)}
         print(done.err)
 
 

@@ -11,12 +11,12 @@ from haop.clients.postgres import control, observe, replication
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.engines import discarded_wal
 from haop.core.engines.base import DiskState, EventCallback, Promotion
-from haop.core.engines.streaming import converge, following, ids, recovery, unconfirmed_standbys
+from haop.core.engines.streaming import converge, following, recovery, unconfirmed_standbys
 from haop.core.engines.streaming.failover import Failover, PromotionPolicy
 from haop.core.engines.streaming.following import restart_as_standby
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.sync_standbys import SyncStandbys
-from haop.core.project import claims, guard_hold, losses, unskipped_ids
+from haop.core.project import claims, guard_hold, losses
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
@@ -117,7 +117,7 @@ class StreamingGuardOperations:
         return members.last_decision(node, since) + discarded_wal.collect(members.project, members.data)
 
     def finish_promotion(self, primary: str) -> str:
-        """Restore `restore_command`, complete the record of the promotion, create the slots."""
+        """Complete a skip of ids and the record of the promotion, restore `restore_command`, create the slots."""
         members = self._members
         with members.sessions.reusing():
             members.clean_up_promotion(primary)
@@ -126,10 +126,6 @@ class StreamingGuardOperations:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
             recovery.repoint_standbys(members, but=claims.claimed_services(members.project))
         return discarded_wal.collect(members.project, members.data).removeprefix("; ")
-
-    def skip_ids(self, primary: str) -> None:
-        if unskipped_ids.require(self._members.project):
-            ids.skip_ahead(self._members, primary)
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         return self._sync_standbys.reconcile(
