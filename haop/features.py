@@ -32,6 +32,7 @@ FEATURES = [
     "haop.addons.web",
     "haop.monitoring",
     "haop.upgrade",
+    "haop.restore.access",  # before the adoption, which takes note of the passwords that this has set
     "haop.steps.adoption",
     "haop.steps.drift",
     "haop.application",
@@ -48,6 +49,7 @@ OF_ANY_SERVER = (
     "haop.drills",
     "haop.backup",
     "haop.monitoring",
+    "haop.restore.access",
     "haop.application",
     "haop.backup.files",
     "haop.restore.machine",

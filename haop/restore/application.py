@@ -5,11 +5,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from haop.application import services
-from haop.backup.files.mounts import Application
 from haop.clients.docker import other_project
 from haop.clients.docker.other_project import Container
 from haop.core.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
+from haop.restore import compose_service
 from haop.restore.preflight import Preflight
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -28,13 +28,9 @@ class RunningApplication:
 def running(cluster: Cluster, checks: Preflight) -> RunningApplication | None:
     """Return the application's running services; None if haop knows none, or cannot list them."""
     try:
-        spec, application = cluster.project.spec, Application.of(cluster.project)
-        if application:
-            project, database = application.project.name, application.database
-        elif spec.container and spec.container.project:
-            project, database = spec.container.project, spec.container.service or ""
-        else:
+        if not (service := compose_service.of(cluster.project)):
             return None
+        project, database = service.project, service.name
         with other_project.opened(project) as docker:
             names = {each.service for each in docker.containers() if each.runs and not each.is_one_off} - {database}
     except HaopError as error:

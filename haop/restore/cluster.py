@@ -20,7 +20,10 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.restore import application, old_data, sequences
+from haop.restore.access import trial
+from haop.restore.access.review import Review
 from haop.restore.install import Destination, install, report_remarks, report_unlogged
+from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest
 from haop.system.dialogue import Operator, on_interrupt
@@ -79,6 +82,8 @@ def plan(cluster: Cluster, request: ClusterRequest, checks: Preflight, operator:
     report_remarks(recovery, checks, operator)
     report_unlogged(cluster, "after a restore", checks, operator)
     checks.check_plan(cluster, recovery, node)
+    if request.dry_run:  # the restore itself compares the data that it recovers, before it stops a server
+        checks.run(Check.ACCESS, lambda: Review(cluster, recovery).of_plan(operator))
     planned = Plan(recovery, node, pairing.follower_of(cluster.project.records))
     return _with_sequences(cluster, planned, request, operator)
 
@@ -98,6 +103,7 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
         checks.note(removal)
     if planned.skips_ids and planned.recovery.has_sequences:
         checks.note(sequences.SKIPPED)
+    checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
     if before and assessment.status.primary:
         application.verify(before, checks, operator)
     return assessment

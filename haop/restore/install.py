@@ -11,6 +11,7 @@ from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
 from haop.core.state.records import replacement
 from haop.restore import sequences
+from haop.restore.access.records import DUE_PASSWORDS
 from haop.restore.preflight import Preflight
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
@@ -56,6 +57,7 @@ def install(
         sequences.skip_ahead(cluster, node, progress)
     with switch() as primary:
         if destination.command:
+            DUE_PASSWORDS.write(cluster.project, checks.due_passwords or None)
             replacement.begin(cluster.project, destination.command, are_older=True)
         return engine.activate_restored_data(node, primary or node)
 

@@ -27,10 +27,12 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.restore import sequences
+from haop.restore.access import trial
 from haop.restore.cluster import node_to_restore, require_hosts
 from haop.restore.early_unpack import EarlyUnpack
 from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
 from haop.restore.origin import Origin, local_lineages, preview
+from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, NodesRequest, Source
 from haop.system.alongside import alongside
@@ -68,11 +70,11 @@ def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None
     Raises:
         Refused: data would be replaced, and no target is named; or the options concern only lost nodes.
     """
-    source, are_lost = request.source, _are_lost(cluster)
+    source, is_lost = request.source, are_lost(cluster)
     # A protected container may have data that haop cannot see.
     container = cluster.runtime.state(NODE) if cluster.project.spec.container else None
     is_absent = not container or container.state is State.ABSENT
-    if not (request.has_target or (are_lost and is_absent)):
+    if not (request.has_target or (is_lost and is_absent)):
         hint: str = (
             "find the commit of the mistake: haop backup changes; then give one of --before, --to-time, --to-name, "
             "--to-lsn and --latest"
@@ -80,7 +82,7 @@ def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None
         if container and (is_absent or container.other_data):
             hint = Hint("if the container has lost its data: haop restore cluster --latest", "restore")
         raise Refused("restore to which moment?", hint=hint + "; what is possible: haop backup list")
-    if are_lost:
+    if is_lost:
         return NodesRequest(source=source, skips_ids=request.keeps_sequences is not False, dry_run=request.dry_run)
     if source.lineage or source.store_time:
         raise Refused(
@@ -90,7 +92,7 @@ def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None
     return None
 
 
-def _are_lost(cluster: Cluster) -> bool:
+def are_lost(cluster: Cluster) -> bool:
     """Return whether no node may have data, so that there is nothing to replace.
 
     Whose data a protected container has is known only while haop's services run on a repository. Without that, its
@@ -169,6 +171,7 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")
     report_unlogged(cluster, "after a restore", checks, operator)
+    checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
     return Restored(cluster, assessment, recovery)
 
 

@@ -35,6 +35,8 @@ class Check(StrEnum):
     OVERWRITE = "overwrite"
     SNAPSHOT = "snapshot"
     DEPLOYMENT = "deployment"
+    ACCESS = "access"
+    LOGIN = "login"
 
 
 class Verdict(StrEnum):

@@ -15,6 +15,7 @@ from haop.core.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.text import one_line
+from haop.restore.access.review import Review
 from haop.restore.checks import chain, deployment, indexes, overwrite, publications, room, snapshot
 from haop.restore.outcome import Check, Danger, Kind, Remark, RestoreOutcome, Verdict
 from haop.system.dialogue import Operator
@@ -32,9 +33,9 @@ REQUIRED: Mapping[Kind, frozenset[Check]] = {
     Kind.ROWS: _OF_ROWS,
     Kind.TABLE: _OF_ROWS,
     Kind.FILE: frozenset({Check.SNAPSHOT}),
-    Kind.CLUSTER: _OF_DATA | _OF_APPLICATION | {Check.PUBLICATIONS},
+    Kind.CLUSTER: _OF_DATA | _OF_APPLICATION | {Check.PUBLICATIONS, Check.ACCESS},
     Kind.COPY: _OF_DATA,
-    Kind.FROM_BACKUP: _OF_DATA | _OF_APPLICATION,
+    Kind.FROM_BACKUP: _OF_DATA | _OF_APPLICATION | {Check.ACCESS},
     Kind.MACHINE: _OF_DATA | _OF_APPLICATION | {Check.OVERWRITE},
 }
 _SUBJECTS = {
@@ -46,6 +47,8 @@ _SUBJECTS = {
     Check.OVERWRITE: "whether a file is in the way",
     Check.SNAPSHOT: "whether the application's files are complete",
     Check.DEPLOYMENT: "whether the application was deployed after the target",
+    Check.ACCESS: "which passwords, rules and settings differ from today's",
+    Check.LOGIN: "whether the application can log in",
 }
 
 
@@ -59,6 +62,7 @@ class Preflight:
         self._checked: set[Check] = set()
         self._acknowledged: set[Remark] = set()
         self._node = ""
+        self.due_passwords: dict[str, str] = {}  # the verifiers that roles of the recovered data must get
 
     def run(self, check: Check, examine: Callable[[], Iterable[Remark]]) -> None:
         """Run a check, and record its remarks.
@@ -109,11 +113,22 @@ class Preflight:
             self.run(Check.ROOM, lambda: room.for_clones(recovery, is_copy=self.kind is Kind.COPY))
             self.run(Check.ARCHITECTURE, lambda: indexes.of_architecture(recovery.indexes))
             self.run(Check.COLLATIONS, lambda: indexes.of_collations(recovery.indexes))
-            self.confirm()
+            has_differences = Check.ACCESS in REQUIRED[self.kind] and self._review_access(recovery)
+            self.confirm(has_news=has_differences)
         except Refused:
             with tolerated("the recovered data are left until the next haop up"):
                 recovery.discard(self._node)
             raise
+
+    def _review_access(self, recovery: Recovery) -> bool:
+        """Show the passwords, rules and settings that differ, as the rest of the plan. Return whether there are any."""
+        review = Review(recovery.service.cluster, recovery)
+        self.run(Check.ACCESS, lambda: review.of_recovered(are_lost=self.kind is Kind.FROM_BACKUP))
+        self.due_passwords = review.due
+        for remark in self.remarks:
+            if remark.check is Check.ACCESS and remark.verdict is Verdict.NOTE:  # the others have been warnings
+                self._operator.remark(f"plan: {one_line(remark.message)}")
+        return review.has_differences
 
     def resumed(self, findings: Iterable[Finding]) -> None:
         """Record that an earlier call has checked and installed the data. `findings` have what it could not repair."""
@@ -122,10 +137,10 @@ class Preflight:
             if each.code == "collation-changed":
                 self._add(Remark(Verdict.MISSING, each.message, each.hint, Check.COLLATIONS))
 
-    def confirm(self) -> None:
-        """Ask a person at a terminal whether to go on, if something is missing that no question has covered yet."""
+    def confirm(self, *, has_news: bool = False) -> None:
+        """Ask a person at a terminal whether to go on, if the plan `has_news`, or something further is missing."""
         is_new = any(each.verdict is Verdict.MISSING and each not in self._acknowledged for each in self.remarks)
-        if is_new and self._operator.can_answer and not self._operator.assumes_yes:
+        if (is_new or has_news) and self._operator.can_answer and not self._operator.assumes_yes:
             self._operator.confirm("Restore nevertheless?")
         self.acknowledge()
 

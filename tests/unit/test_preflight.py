@@ -19,7 +19,8 @@ from haop.core.cluster import hazards
 from haop.errors import HaopError, Refused
 from haop.model.application_report import Image
 from haop.restore import application, install
-from haop.restore.checks import deployment, indexes, room, snapshot
+from haop.restore.checks import indexes, room, snapshot
+from haop.restore.drill.files import changed_since
 from haop.restore.file import PathRestore
 from haop.restore.outcome import Check, Kind, Remark, Verdict
 from haop.restore.preflight import REQUIRED, Preflight
@@ -176,28 +177,7 @@ def test_container_that_was_only_created_again_is_no_deployment(service, image, 
     images = {"app": Image(name="shop", id="1", fingerprint="", published=())}
     container = {"ImageID": image, "Labels": {"com.docker.compose.service": service, CONFIGURATION: keys}}
     earlier = replace(MANIFEST, images=images, configurations={"app": "a"})
-    assert deployment.changed_since(earlier, [container]) == [container] * is_deployed
-
-
-@pytest.mark.parametrize(("image", "expected"), [("1", []), ("2", [Verdict.MISSING])])
-def test_deployment_is_found_while_the_application_has_no_containers(monkeypatch, image, expected):
-    def images(identifier):
-        return {"app": Image(name="shop", id=identifier, fingerprint="", published=(f"shop@sha256:{identifier}",))}
-
-    task = Mock()
-    task.status.read.return_value = Status(images=images(image))
-    earlier = replace(MANIFEST, project={"folder": "/srv/shop"}, images=images("1"))
-    monkeypatch.setattr("haop.backup.files.task.Task.of", lambda _: task)
-    monkeypatch.setattr(deployment.Application, "of", lambda _: Mock(database="db"))
-    monkeypatch.setattr(deployment, "Docker", Mock())
-    monkeypatch.setattr(deployment.data_mounts, "containers_of", lambda *_: [])
-    monkeypatch.setattr(deployment, "_crossing_time", lambda _: 1000.0)
-    monkeypatch.setattr(deployment, "_manifest_at", lambda *_: earlier)
-
-    found = [*deployment.of_cluster(Mock(), Mock(), NO_PROGRESS)]
-
-    assert [each.verdict for each in found] == expected
-    assert all("app: shop@sha256:1" in each.message and "restore file /srv/shop" in each.hint for each in found)
+    assert changed_since(earlier, [container]) == [container] * is_deployed
 
 
 def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=False, last_commit=900):
@@ -267,7 +247,7 @@ def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_pa
 
 def test_application_that_cannot_be_listed_is_unknown(monkeypatch):
     checks = Preflight(Kind.CLUSTER, Person())
-    monkeypatch.setattr(application.Application, "of", Mock(side_effect=HaopError("no answer")))
+    monkeypatch.setattr(application.compose_service, "of", Mock(side_effect=HaopError("no answer")))
     assert application.running(Mock(), checks) is None
     assert [each.verdict for each in checks.remarks] == [Verdict.UNKNOWN]
 

@@ -81,6 +81,7 @@ def machine(ctx: typer.Context, request: MachineRequest, *, yes: bool, as_json: 
             checks.note(done.next_step)
         restored.append(application.summary)
         next_step = application.finish(done.cluster, done.begun)
+    command.end(done)
     show(screens.result(checks.outcome(restored, next_step), status=started(done.cluster, done.assessment)), as_json)
 
 

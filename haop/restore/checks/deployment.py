@@ -1,62 +1,45 @@
-"""Does the target lie before a deployment, so that today's application may not fit the restored data?"""
+"""Does a deployment lie near the target, so that today's application may not fit the restored data?
+
+One after the target expects other data. One shortly before it may have made the very change that the restore undoes,
+because an application migrates only after its container has been created.
+"""
 
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import closing
-from datetime import datetime
-from typing import Any
+from collections.abc import Iterator, Sequence
 
-from haop.application import data_mounts
-from haop.application.data_mounts import SERVICE
-from haop.application.declared import ComposeLocation
-from haop.backup.config import archive_with_files
-from haop.backup.files import choice, restore
 from haop.backup.files.choice import Choice, moment
-from haop.backup.files.jobs import SharedContainer
-from haop.backup.files.manifest import CONFIGURATION, Manifest
-from haop.backup.files.mounts import Application
-from haop.backup.files.task import Task, repository_of
+from haop.backup.files.manifest import Manifest
 from haop.backup.recovery import Recovery
-from haop.clients.docker.containers import ADOPTED_SERVICE_OF
-from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
-from haop.core.project.names import ID_KEY
 from haop.model.application_report import Image
+from haop.model.text import elapsed_seconds
+from haop.restore import compose_service
+from haop.restore.checks import versions
 from haop.restore.checks.snapshot import file_command
+from haop.restore.checks.versions import History, Update, Version
 from haop.restore.outcome import Remark, Verdict
 from haop.system.progress import Progress
 
-Listed = Mapping[str, Any]  # a container, as Docker lists it
+_MIGRATION_SECONDS = 3600  # after an update, in which a change is probably its migration
+_NOTED_SECONDS = 24 * 3600  # and in which it may still be
+_REPEATS = "if it has made the change that this restore undoes, its next start makes it again"
 
 
 def of_cluster(cluster: Cluster, recovery: Recovery, progress: Progress) -> Iterator[Remark]:
-    """Name the deployment that a restore of the whole database crosses, and the way to the earlier application."""
-    if not ((at := _crossing_time(recovery)) and (application := Application.of(cluster.project))):
+    """Name the deployments near the target of a whole restore, and the way to the earlier application."""
+    if not ((at := _crossing_time(recovery)) and (database := compose_service.of(cluster.project))):
         return
-    containers = _containers(application)
-    later = [each for each in containers if each["Created"] > at]
-    removed = _removed(cluster, {application.database, *_services(containers)})
-    if not (later or removed):
-        return
-    earlier = _manifest_at(cluster, at, progress)
-    if earlier and (changed := changed_since(earlier, later)):
-        folder = changed[0]["Labels"].get("com.docker.compose.project.working_dir", earlier.project["folder"])
-        yield _crossed(_deployment(changed, "deployed"), _services(changed), earlier, folder, at)
-    elif earlier and (
-        names := [name for name, image in removed.items() if earlier.images.get(name, image).id != image.id]
-    ):
-        what = f"{', '.join(names)} got another image after the target"
-        yield _crossed(what, names, earlier, earlier.project["folder"], at)
-    elif later and not (earlier and earlier.configurations):
-        message = f"{_deployment(later, 'created again')}, and no snapshot tells whether that was a new version"
-        yield Remark(Verdict.UNKNOWN, message, "if it was, run its migrations again, or deploy the version of then")
+    present = versions.present(cluster, database)
+    protected_at = min(backup.ended for backup in recovery.repository.backups).timestamp()
+    with versions.snapshots(cluster, at, progress) as history:
+        yield from remarks(present, history, at=at, protected_at=protected_at)
 
 
 def of_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
     """Note a deployment since the target of an undo or of a table's restore, which leave all other data as they are."""
-    if not ((at := _crossing_time(recovery)) and (application := Application.of(cluster.project))):
+    if not ((at := _crossing_time(recovery)) and (database := compose_service.of(cluster.project))):
         return
-    if later := [each for each in _containers(application) if each["Created"] > at]:
+    if later := [version for version in versions.present(cluster, database) if (version.created_at or 0) > at]:
         message = f"{_deployment(later, 'created again')}; if that was a new version, it may expect other rows"
         yield Remark(Verdict.NOTE, message)
 
@@ -67,70 +50,96 @@ def of_snapshot(chosen: Choice) -> Iterator[Remark]:
         yield Remark(Verdict.MISSING, "the files and the images are newer than the database")
 
 
-def changed_since(earlier: Manifest, containers: Sequence[Listed]) -> list[Listed]:
-    """Return the containers whose image or configuration is not that of a snapshot, as far as the snapshot tells."""
+def remarks(present: Sequence[Version], history: History, *, at: float, protected_at: float) -> Iterator[Remark]:
+    """Yield what the present versions mean for a target `at`. The oldest backup has ended at `protected_at`."""
+    later, unexplained = [], []
+    for version in present:
+        update = versions.last_update(version, history, since=at - _NOTED_SECONDS, until=at)
+        created_at = version.created_at
+        if update:
+            yield _of_update(update, version, at)
+            if update.earlier and update.earlier.id == version.image.id:  # the owner has taken the update back
+                continue
+        if created_at is None or created_at > at:
+            later.append(version)
+        elif (
+            created_at > max(at - _MIGRATION_SECONDS, protected_at)
+            and (version.has_replaced or version.image_arrived_at > protected_at)  # else it may be the first version
+            and not history.at(created_at)
+        ):
+            unexplained.append(version)
+    if later:
+        yield from _of_later(later, history.at(at), at)
+    if unexplained:
+        yield _of_unknown_version(_deployment(unexplained, "created again", "shortly before"), unexplained)
+    for version in present:
+        if image := version.next_image:  # `docker compose run` may have migrated with it
+            message = f"the next docker compose up gives {version.service} another image, {_pinned(image)}"
+            yield Remark(Verdict.NOTE, f"{message}; {_REPEATS}")
 
-    def is_same(container: Listed) -> bool:
-        service = container["Labels"][SERVICE]
-        image, configuration = earlier.images.get(service), container["Labels"].get(CONFIGURATION, "")
-        has_same_keys = earlier.configurations.get(service, configuration) == configuration
-        return bool(image and image.id == container["ImageID"] and has_same_keys)
 
-    return [each for each in containers if not is_same(each)]
-
-
-def _crossed(deployment: str, services: Sequence[str], earlier: Manifest, folder: str, at: float) -> Remark:
-    """Return the remark about deployed services, with the command for the folder of the snapshot `earlier`."""
-    images = [f"{name}: {_pinned(earlier.images[name])}" for name in services if name in earlier.images]
-    message = f"{deployment}, and may not fit the restored database"
+def _of_update(update: Update, version: Version, at: float) -> Remark:
+    """Return the remark about an update before the target. It is a danger while the service has that image."""
+    when = f"at {moment(update.at)}, {elapsed_seconds(int(at - update.at))} before the target"
+    subject = f"{version.service} got the image {_pinned(update.image)} {when}"
+    if version.image.id != update.image.id:
+        return Remark(Verdict.NOTE, f"{subject}, and has {_pinned(version.image)} now")
+    if not update.earlier:
+        return Remark(Verdict.NOTE, f"{subject}, as a new service; {_REPEATS}")
+    folder = _as_typed(version.folder or update.folder)
     return Remark(
-        Verdict.MISSING,
-        message + (f"; the earlier images are {', '.join(images)}" if images else ""),
-        "run the application's migrations again; or deploy the earlier folder, which this puts beside the present one: "
-        + file_command(_as_typed(folder), at),
+        Verdict.MISSING if at - update.at <= _MIGRATION_SECONDS else Verdict.NOTE,
+        f"{subject}; {_REPEATS}; the earlier image is {_pinned(update.earlier)}",
+        f"if it has, keep {version.service} stopped until it has the earlier or a corrected image; this puts the "
+        f"earlier folder beside the present one: {file_command(folder, int(update.at))}",
+    )
+
+
+def _of_later(later: Sequence[Version], earlier: Manifest | None, at: float) -> Iterator[Remark]:
+    """Yield the remark about services whose container is younger than the target, or gone."""
+    if earlier and (changed := [version for version in later if versions.is_deployed_since(earlier, version)]):
+        names = [version.service for version in changed]
+        if any(version.created_at for version in changed):
+            what = _deployment(changed, "deployed")
+        else:
+            what = f"{', '.join(names)} got another image after the target"
+        message = f"{what}, and may not fit the restored database, or repeat its migration ({_images(changed)})"
+        if images := [f"{name}: {_pinned(earlier.images[name])}" for name in names if name in earlier.images]:
+            message += f"; the earlier images are {', '.join(images)}"
+        yield Remark(
+            Verdict.MISSING,
+            message,
+            "if its migrations were right, run them again; otherwise keep it stopped, and deploy the earlier folder, "
+            "which this puts beside the present one: "
+            f"{file_command(_as_typed(changed[0].folder or earlier.project['folder']), at)}",
+        )
+    elif not (earlier and earlier.configurations) and (created := [version for version in later if version.created_at]):
+        yield _of_unknown_version(_deployment(created, "created again"), created)
+
+
+def _of_unknown_version(deployment: str, deployed: Sequence[Version]) -> Remark:
+    return Remark(
+        Verdict.UNKNOWN,
+        f"{deployment}, and no snapshot tells whether that was a new version; the images are {_images(deployed)}",
+        "if it was, and its migration was the mistake, deploy the earlier or a corrected image before it starts again; "
+        "otherwise run its migrations again",
     )
 
 
 def _crossing_time(recovery: Recovery) -> float | None:
     """Return the time of the target; None if nothing was committed after it, so that any version fits as today."""
     found = recovery.choice
-    time: datetime = recovery.route.time or found.commit or found.backup.ended
+    time = recovery.route.time or found.commit or found.backup.ended
     return None if found.open_ended else time.timestamp()
 
 
-def _containers(application: Application) -> list[Listed]:
-    docker = Docker()
-    with closing(docker.client):
-        found = data_mounts.containers_of(docker, ComposeLocation.of(application.project))
-    own = (each for each in found if ADOPTED_SERVICE_OF not in each["Labels"])
-    return [each for each in own if each["Labels"][SERVICE] != application.database]
+def _deployment(deployed: Sequence[Version], verb: str, when: str = "after") -> str:
+    subject = f"{', '.join(version.service for version in deployed)} {'was' if len(deployed) == 1 else 'were'}"
+    return f"{subject} {verb} at {moment(max(version.created_at or 0 for version in deployed))}, {when} the target"
 
 
-def _removed(cluster: Cluster, present: Collection[str]) -> dict[str, Image]:
-    """Return the last images of the services that have no container, as after `docker compose down`."""
-    known = task.status.read().images if (task := Task.of(cluster)) else {}
-    return {name: known[name] for name in sorted(known) if name not in present}
-
-
-def _manifest_at(cluster: Cluster, at: float, progress: Progress) -> Manifest | None:
-    if not archive_with_files(cluster.project.spec.sidecars):
-        return None
-    with closing(SharedContainer(repository_of(cluster), {})) as container:
-        listing = restore.list_snapshots(container, datetime.fromtimestamp(at).astimezone(), progress)
-        own = choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)
-        if not own or (chosen := choice.at_time(own, at)).is_late:
-            return None
-        return restore.read_manifest(container, listing, chosen.snapshot, progress)
-
-
-def _services(containers: Sequence[Listed]) -> list[str]:
-    return sorted({each["Labels"][SERVICE] for each in containers})
-
-
-def _deployment(containers: Sequence[Listed], verb: str) -> str:
-    services = _services(containers)
-    subject = f"{', '.join(services)} {'was' if len(services) == 1 else 'were'}"
-    return f"{subject} {verb} at {moment(max(each['Created'] for each in containers))}, after the target"
+def _images(deployed: Sequence[Version]) -> str:
+    return ", ".join(f"{version.service}: {_pinned(version.image)}" for version in deployed)
 
 
 def _pinned(image: Image) -> str:

@@ -14,7 +14,7 @@ from haop.application.mount_names import excluded_in, is_excluded
 from haop.application.omissions import Omission
 from haop.backup.files import choice
 from haop.backup.files.layout import Layout
-from haop.backup.files.manifest import Manifest, outermost, snapshot_path
+from haop.backup.files.manifest import CONFIGURATION, Manifest, outermost, snapshot_path
 from haop.backup.files.protocol import REPAIRED, STAGING
 from haop.backup.files.records import Selection
 from haop.backup.files.task import Task
@@ -22,7 +22,6 @@ from haop.clients.docker import file_workers, volumes
 from haop.core.state.record import converted
 from haop.guard import config as guard
 from haop.model.text import abridged_list
-from haop.restore.checks.deployment import changed_since
 from haop.restore.drill import files_worker, store
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
 from haop.restore.drill.scratch import Needs, Scratch
@@ -147,6 +146,18 @@ def _name(source: str, target: str, service: str, layout: Layout) -> str:
     if is_in(source, layout.project.folder):
         return path_origins.relative(source, layout.project.folder)
     return source.removeprefix(f"{layout.project.name}_")
+
+
+def changed_since(earlier: Manifest, containers: Sequence[Listed]) -> list[Listed]:
+    """Return the containers whose image or configuration is not that of a snapshot, as far as the snapshot tells."""
+
+    def is_same(container: Listed) -> bool:
+        service = container["Labels"][SERVICE]
+        image, configuration = earlier.images.get(service), container["Labels"].get(CONFIGURATION, "")
+        has_same_keys = earlier.configurations.get(service, configuration) == configuration
+        return bool(image and image.id == container["ImageID"] and has_same_keys)
+
+    return [each for each in containers if not is_same(each)]
 
 
 def other_deployment(

@@ -25,7 +25,6 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
 from haop.restore.checks import room
-from haop.restore.checks.deployment import changed_since
 from haop.restore.drill import database, files, history, production, store
 from haop.restore.drill.production import Catalog, Primary
 from haop.restore.drill.records import FRUITLESS_DOWNLOADS, OPERATOR_LOCK, Downloads, OffsiteReport
@@ -329,7 +328,7 @@ class _Steps:
 
 def _is_being_deployed(task: Task, chosen: StoredFiles) -> bool:
     """Return whether a container differs from the snapshot, and is so new that its own may still be under way."""
-    later = changed_since(chosen.manifest, task.containers())
+    later = files.changed_since(chosen.manifest, task.containers())
     return any(0 <= time.time() - each["Created"] < _DEPLOYMENT_SECONDS for each in later)
 
 

@@ -22,10 +22,12 @@ from haop.core.state.record import DOT_HAOP
 from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.restore import install, nodes
+from haop.restore.access import trial
 from haop.restore.machine import new_cluster, plan, secrets
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
+from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import MachineRequest, NodesRequest
 from haop.steps.protect import swap
@@ -48,7 +50,7 @@ class Restored:
 
 
 def has_begun(root: Path) -> bool:
-    """Return whether an earlier call has written the project, and has not started its database."""
+    """Return whether an earlier call has written the project, and has not come to its end."""
     return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
 
 
@@ -129,12 +131,15 @@ def run(
         recovery_file.update(cluster.project)  # else `haop up` would ask to keep the file just used
         if isinstance(cluster.runtime, ContainerRuntime):
             swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
-        if replacement.pending(cluster.project):
+        if replacement.pending(cluster.project) or (begun.has_data and not nodes.are_lost(cluster)):
             operator.caution("an earlier call has restored the data, to its own target; they are started")
             assessment, summary = up.up(cluster, operator, lambda _plan: True), "the data of the earlier call"
             checks.resumed(assessment.findings)
+            checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
+            if begun.has_data:  # they were deleted since
+                STORE_RESTORE.write(cluster.project, replace(begun, has_data=False))
             _create_protected_container(cluster, operator)
             source = replace(request.source, lineage=stored.lineage.name) if stored.is_chosen else request.source
             is_same = begun.digest == applied.digest(stored.files)
@@ -147,6 +152,12 @@ def run(
             cluster, assessment, summary = done.cluster, done.assessment, install.summary(done.recovery)
     next_step = _about_new_cluster(cluster) if begun.is_new_cluster else begun.next_step
     return Restored(cluster, assessment, summary, next_step, begun)
+
+
+def end(restored: Restored) -> None:
+    """Record that nothing of the restore is left to repeat, if its database runs."""
+    if restored.assessment.status.primary:
+        STORE_RESTORE.remove(restored.cluster.project)
 
 
 def _unchanged(cluster: Cluster, _recovery: Recovery) -> Cluster:

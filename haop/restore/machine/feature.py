@@ -1,7 +1,10 @@
 """The hook of `haop restore machine` in `haop up`, which may be the command that completes the restore."""
 
+from dataclasses import replace
+
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
+from haop.core.project import locks
 from haop.core.state.records import replacement
 from haop.restore.machine.records import STORE_RESTORE
 from haop.system.progress import Progress
@@ -9,10 +12,17 @@ from haop.system.progress import Progress
 
 class LostMachineFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """End the restore, once a server runs on the restored data."""
+        """Record that a server runs on the restored data. A `haop up` ends the restore with that.
+
+        The restore itself keeps its record until it has started the application, so that it can be repeated.
+        """
         project = cluster.project
-        if STORE_RESTORE.exists(project) and replacement.pending(project):
-            STORE_RESTORE.remove(project)
+        if not STORE_RESTORE.exists(project):
+            return
+        begun = STORE_RESTORE.read_if_intact(project)
+        if replacement.pending(project) or (begun and begun.has_data):
+            is_restoring = (locks.command_record(project) or {}).get("command") == "restore"
+            STORE_RESTORE.write(project, replace(begun, has_data=True) if begun and is_restoring else None)
 
 
 FEATURE = LostMachineFeature()

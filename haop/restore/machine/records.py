@@ -7,7 +7,7 @@ from haop.core.state.record import Deleted, Location, Record
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreRestore:
-    """A restore whose files or project are written, and whose database does not run yet."""
+    """A restore whose files or project are written, and which has not come to its end."""
 
     url: str
     digest: str  # of the stored files from which the project was written; empty until then
@@ -16,6 +16,7 @@ class StoreRestore:
     snapshot: str = ""  # from which the application's files were restored
     target: str = ""  # to which the files were restored, until the project is written
     doubts: tuple[str, ...] = ()  # why the application must not start by itself
+    has_data: bool = False  # the database has started on the restored data
 
 
 STORE_RESTORE = Record(

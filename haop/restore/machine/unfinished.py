@@ -15,5 +15,7 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         return
     if not (begun := STORE_RESTORE.read(project)) or locks.command_record(project):  # the latter: the restore itself
         return
+    if begun.has_data:
+        return
     hint = Hint(f"repeat it, with its target if it had one: haop restore machine {shlex.quote(begun.url)}", "restore")
     yield Unfinished(interrupted_finding("haop restore machine has not restored the data yet", hint), {"restore"})

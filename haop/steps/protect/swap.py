@@ -38,7 +38,8 @@ _WORK_PREFIX = "pgsql_tmp_haop_"  # base backups skip names that begin with pgsq
 def replace_data(runtime: ContainerRuntime) -> None:
     """Start the container on the data that a restore has left in haop's volume, and keep its old data in another.
 
-    As in a cluster, the present configuration files and passwords stay, unless the container has other data.
+    The present configuration files and passwords stay, unless the container has other data. The restore names those
+    that differ, and gives the application's roles the passwords of its containers afterwards.
     """
     try:
         with _cancelled_on_error(runtime):
@@ -142,7 +143,7 @@ def _complete(runtime: ContainerRuntime, swap: Swap) -> None:
             _stop(runtime, swap)
             _run(runtime, swap, "swap")
         if not (_start(runtime, swap) and swap.verifiers):
-            _LOG.warning("the roles have the passwords of the restored moment; set a later one again with ALTER ROLE")
+            _LOG.warning("the roles start with the passwords of the restored moment; set a later one with ALTER ROLE")
         SWAP.write(runtime.stack.project, replace(swap, is_over=True, verifiers={}))
     _keep_old_data(runtime, swap)
 

@@ -1,0 +1,78 @@
+"""A whole restore names the update whose migration it undoes."""
+
+import json
+import time
+
+import pytest
+
+from tests.polling import poll
+from tests.restore.access.support import messages
+from tests.steps.protect.stack import plain
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def build(stack, release):
+    (stack.folder / "Dockerfile").write_text(f"FROM postgres:17\nENV RELEASE={release}\n")
+    return stack.docker("build", "--quiet", "--tag", f"{stack.name}-web", ".").removeprefix("sha256:")[:12]
+
+
+@pytest.fixture
+def shop():
+    with plain() as stack:
+        web = {"image": f"{stack.name}-web", "init": True, "entrypoint": ["sleep", "infinity"], "pull_policy": "never"}
+        web |= {"volumes": ["media:/media"], "tmpfs": ["/var/lib/postgresql/data"]}
+        document = {"services": {"db": stack.service, "web": web}, "volumes": {"data": {}, "media": {}}}
+        (stack.folder / "compose.yaml").write_text(json.dumps(document))
+        stack.images = [build(stack, 1)]
+        stack.up()
+        try:
+            yield stack
+        finally:
+            stack.docker("compose", "rm", "--stop", "--force", "web")
+            stack.docker("rmi", "--force", *stack.images, code=None)
+
+
+def update_and_migrate(stack):
+    """Deploy the second image, whose first step is harmless. Return the options for the state before its second."""
+    time.sleep(2)  # Docker and restic record whole seconds
+    stack.images.append(build(stack, 2))
+    stack.up()
+    stack.sql("CREATE TABLE harmless ()")
+    stack.haop("restore-point", "between")  # with files, its snapshot has the new image
+    stack.sql("UPDATE orders SET note = NULL")
+
+    def commit():
+        changes = stack.haop("backup", "changes", "--json")["changes"]
+        return next((change["commit"] for change in changes if change["kind"] == "updated"), None)
+
+    return "restore", "cluster", "--before", poll(commit, deadline=60, waiting_for="the commit"), "--json"
+
+
+def test_image_that_has_migrated_is_named_until_the_earlier_one_is_back(shop):
+    shop.protect("--backup-files")
+    restore = update_and_migrate(shop)
+    first, second = shop.images
+
+    def plan():
+        return shop.haop(*restore, "--dry-run")["preflight"]
+
+    shop.docker("compose", "stop", "web")
+    outcome = shop.haop(*restore, "--yes", code=3)["outcome"]
+    assert second in messages(outcome, "missing").partition("the earlier image is")[0]
+    assert first in messages(outcome, "missing").partition("the earlier image is")[2]
+
+    shop.docker("compose", "rm", "--force", "web")
+    assert second in messages(plan(), "missing")
+    shop.up()
+    assert second in messages(plan(), "missing")
+
+    shop.docker("tag", first, f"{shop.name}-web")
+    shop.up()
+    assert (plan()["missing"], plan()["unknown"]) == ([], [])
+
+
+def test_without_snapshots_the_image_is_named_as_unknown(shop):
+    shop.protect()
+    outcome = shop.haop(*update_and_migrate(shop), "--yes", code=3)["outcome"]
+    assert shop.images[1] in messages(outcome, "unknown")
