@@ -78,8 +78,9 @@ class RestoreOutcome:
 
     @property
     def exit_code(self) -> int:
-        """3 if something is missing or unknown. A former spelling changes its code only for a result that is wrong."""
-        is_amiss = self.having(Verdict.MISSING) if self.is_former_spelling else not self.is_complete
+        """3 if something is missing or unknown. A former spelling changes its code only if data may be wrong."""
+        is_wrong = self.having(Verdict.MISSING) or any(remark.check is Check.CHAIN for remark in self.remarks)
+        is_amiss = is_wrong if self.is_former_spelling else not self.is_complete
         return Degraded.exit_code if is_amiss else 0
 
     @property

@@ -49,8 +49,9 @@ tests_fail() {
         ! grep -qE ' needs [0-9]+ MiB|the disk of .* is full|no room for|No space left' "$repository/untried"
 }
 
-held_backup() {  # while tests fail: the last backup that passed, if all later WAL is there
-    if tests_fail; then restorable_backups | grep -xF -e "$(cat "$repository/tried" 2>/dev/null)" || true; fi
+held_backup() {  # while tests fail: the last backup that passed, or the full one of its chain, if all later WAL is there
+    tests_fail || return 0
+    restorable_backups | grep -xF -e "$(backup_chain "$(cat "$repository/tried" 2>/dev/null)" | sed 's/ .*//; q')" || true
 }
 
 is_time_to_try() {  # in the night, when the schedule has just taken a backup, or found that none is needed

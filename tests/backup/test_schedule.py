@@ -18,16 +18,16 @@ def backups(folder):
     return Backups(folder)
 
 
-def test_child_of_a_backup_from_the_future_is_usable_and_the_newest(backups):
+def test_child_of_a_backup_from_the_future_is_usable_and_listed_last(backups):
     child = backups.add(0, future := backups.add(-40))
     found = backups.read()
     assert [(each.id, each.intact) for each in found.backups] == [(future, True), (child, True)]
-    assert (found.health.newest, found.ranges[0].begin) == (found.backups[1].at, found.backups[1].ended)
+    assert (found.health.ends_with_chain, found.ranges[0].begin) == (True, found.backups[1].ended)
     assert backups.run(f"backup_chain {child}") == [f"{future} 8", f"{child} 8"]
 
 
 @pytest.mark.parametrize(
-    ("ages", "due"), [([-40], ["full"]), ([2, -40], ["changes"]), ([9, -40], ["full"]), ([-40, 0], [])]
+    ("ages", "due"), [([-40], ["full"]), ([2, -40], ["check"]), ([9, -40], ["full"]), ([-40, 0], [])]
 )
 def test_backup_from_the_future_does_not_count_for_the_schedule(backups, ages, due):
     for age in ages:
@@ -45,7 +45,7 @@ def test_any_gap_after_the_newest_backup_is_recorded_once_and_ends_the_pause_aft
     lost = Lsn(3 * SIZE).segment(1, SIZE)
     backups.run(f"rm $wal/{lost}.gz" if cause == "deleted" else f"damaged {lost}")
     (backups.home / "failed").touch()
-    assert "take a scheduled backup (full)" in backups.run("last_commit_of_run() { :; }; run_schedule")[0]
+    assert "take a scheduled backup" in backups.run("last_commit_of_run() { :; }; run_schedule")[0]
     backups.run("record_gap")
     health = backups.read().health
     assert ([each.backup for each in health.gaps], health.is_cut_off) == ([name], True)
@@ -68,7 +68,7 @@ def test_gap_during_a_backup_is_recorded_and_the_backup_is_kept_only_with_its_wa
 
 def test_backup_is_taken_while_the_receiver_is_behind(backups):
     behind = "is_current() { false; }; received_lsn() { echo 0/1000000; }"
-    assert "take a scheduled backup (full)" in backups.run(f"{behind}; tend")[0]
+    assert "take a scheduled backup" in backups.run(f"{behind}; tend")[0]
 
 
 def test_marks_from_the_future_delay_neither_backups_nor_tests(backups):

@@ -30,6 +30,8 @@ from haop.model.finding import Severity
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.restore import concurrent_timelines
+from haop.restore.outcome import Kind
+from haop.restore.preflight import Preflight
 from tests.unit.samples.repository import CHANGES, FIRST, FORK, LAST, NOW, SIZE, backup, listing, seconds, segments
 
 DAY = 24 * 3600
@@ -60,12 +62,12 @@ def restored_at(hour, timeline, left, *entries):
 @pytest.mark.parametrize(
     ("target", "backups"),
     [
-        (at(1.5), [FIRST]), (at(3), [CHANGES, FIRST]), (at(7), [LAST, CHANGES, FIRST]),
-        (Target(), [LAST, CHANGES, FIRST]),
-        (Target(name="early"), [CHANGES, FIRST]), (Target(name=FIRST), [FIRST]), (Target(lsn=Lsn(SIZE + 5)), [FIRST]),
+        (at(1.5), [FIRST]), (at(3), [FIRST, CHANGES]), (at(7), [LAST, FIRST, CHANGES]),
+        (Target(), [LAST, FIRST, CHANGES]),
+        (Target(name="early"), [FIRST, CHANGES]), (Target(name=FIRST), [FIRST]), (Target(lsn=Lsn(SIZE + 5)), [FIRST]),
     ],
 )  # fmt: skip
-def test_the_last_backup_before_the_target_comes_first(target, backups):
+def test_the_last_full_backup_before_the_target_comes_first(target, backups):
     found = restore_route(repository(), target)
     assert ([each.id for each in found.backups], found.history.timeline) == (backups, 2)
 
@@ -78,7 +80,7 @@ def test_an_unreachable_target_is_refused_with_the_restorable_ranges(target):
 
 
 @pytest.mark.parametrize(
-    ("hour", "timeline", "backup"), [(7, 2, LAST), (10.9, 2, LAST), (11.5, 3, CHANGES), (13, 4, LAST)]
+    ("hour", "timeline", "backup"), [(7, 2, LAST), (10.9, 2, LAST), (11.5, 3, FIRST), (13, 4, LAST)]
 )
 def test_target_time_selects_the_timeline_that_was_current_then(hour, timeline, backup):
     """At hour 11 a restore went back to hour 3; at hour 12 another went forward to hour 8."""
@@ -123,10 +125,10 @@ def test_commit_during_a_backup_needs_an_older_backup(commit, first):
 @pytest.mark.parametrize(
     ("mark", "backups"),
     [
-        (f"{LAST}.unusable a file differs from the manifest", [CHANGES, FIRST]),
+        (f"{LAST}.unusable a file differs from the manifest", [FIRST, CHANGES]),
         (f"{FIRST}.unusable a file differs from the manifest", [LAST]),
-        (f"{LAST}.unusable timeline 2 of the primary ends at 0/6000000, before the end", [CHANGES, FIRST]),
-        (f"{CHANGES}.unusable timeline 1 of the primary ends at {FORK}, before the end", [LAST, CHANGES, FIRST]),
+        (f"{LAST}.unusable timeline 2 of the primary ends at 0/6000000, before the end", [FIRST, CHANGES]),
+        (f"{CHANGES}.unusable timeline 1 of the primary ends at {FORK}, before the end", [LAST, FIRST, CHANGES]),
     ],
 )
 def test_a_backup_is_left_out_if_it_or_its_parent_is_damaged_or_its_wal_was_lost(mark, backups):
@@ -181,7 +183,7 @@ def test_a_recovery_follows_the_timeline_of_its_last_record_and_reads_the_copy_o
     found = repository()
     chosen = restore_route(found, at(4))
     wal = wal_run(found, chosen.history, chosen.backups[0].start)
-    assert wal.arguments()[5:] == ["1:2:3", "2:4:4"]
+    assert wal.arguments()[5:] == ["1:1:3", "2:4:4"]
     made = choose(found, chosen, chosen.backups[0], wal, Scan(stop=Lsn(4 * SIZE + 50), later=Lsn(4 * SIZE + 200)))
     assert (made.timeline, made.fork) == (1, "000000020000000000000004:100")
 
@@ -368,12 +370,25 @@ def test_retention_keeps_parents_and_the_whole_recovery_window(
 def test_after_damaged_data_a_restore_prefers_the_backup_that_passed_if_its_wal_reaches_as_far() -> None:
     found = repository(f"text tried {CHANGES}", f"text unsound {LAST}", *segments(2, [5]))
     path = find_route(found, Target(), NOW)
-    assert [(each.id, each.suspect) for each in path.backups] == [(CHANGES, False), (LAST, True), (FIRST, False)]
+    assert [(each.id, each.suspect) for each in path.backups] == [(FIRST, False), (LAST, True), (CHANGES, False)]
     assert find_route(found, Target(is_test=True), NOW).backups[0].id == LAST
-    passed = path.backups[0]
-    wal = wal_run(found, path.history, passed.start)
-    assert choose(found, path, passed, wal, Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))).backup == passed
-    assert choose(found, path, passed, wal, Scan(stop=Lsn(3 * SIZE), end=Lsn(3 * SIZE + 8), damaged="3")) is None
+
+    def chosen_after(scan):
+        scans = iter((scan, Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))))
+        return Recovery(
+            Mock(scan=lambda _: next(scans)), replace(found, has_older_script=False), Target()
+        ).choice.backup.id
+
+    assert chosen_after(Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))) == FIRST
+    assert chosen_after(Scan(stop=Lsn(3 * SIZE), end=Lsn(3 * SIZE + 8), damaged="3")) == LAST
+
+
+@pytest.mark.parametrize("kind", [Kind.COPY, Kind.TABLE])
+def test_restore_from_a_chain_is_incomplete_even_if_its_tables_agree_with_their_indexes(kind) -> None:
+    checks = Preflight(kind, Mock(), is_former_spelling=True)
+    backup = next(backup for backup in repository().backups if backup.id == CHANGES)
+    checks.check_backup(Mock(choice=Mock(backup=backup), mismatched_tables=[], has_compared_tables=True))
+    assert checks.outcome([]).exit_code == 3
 
 
 @pytest.mark.parametrize(("term", "target", "is_named"), [(1, at(-5), True), (0, at(-5), False), (1, Target(), False)])
