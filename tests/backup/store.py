@@ -16,6 +16,7 @@ from werkzeug.serving import make_server
 
 KEY_ID, KEY, BUCKET = "AKIATEST", "a/secret+key", "backups"
 READ_ONLY_KEY_ID = "AKIAREADER"  # with the same secret
+CAP_EXCEEDED = "Cannot download file, download bandwidth or transaction (Class B) cap exceeded."  # as Backblaze says
 _SKEW = timedelta(minutes=15)  # Amazon's limit
 # For each list of versions moto copies the contents of all objects, and keeps the copies: gigabytes in one module.
 FakeKey.__deepcopy__ = lambda self, _: self
@@ -29,6 +30,7 @@ class Store:
     an upload, but neither lists nor reads versions.
     The next `lost_answers` uploads are stored, but answered with an error.
     The deletion of an object whose name contains `fails_delete` gets a temporary error.
+    `denial` returns the message with which a request, given its method and URL, is denied; or nothing.
     `on_request` is called with the method of each request, before it is answered.
     """
 
@@ -41,6 +43,7 @@ class Store:
         self.locked = False
         self.lost_answers = 0
         self.on_request: Callable[[str], None] = lambda _: None
+        self.denial: Callable[[str, str], str] = lambda _method, _url: ""
         self.requests: list[tuple[str, str, int]] = []  # method, URL, bytes sent
         self.read_only_requests: list[tuple[str, str]] = []  # method and URL, also of the refused ones
         self.overwrites: list[str] = []  # also the refused ones
@@ -66,6 +69,8 @@ class Store:
         if writes and path in self._written:
             self.overwrites.append(path)
             refusal = "409 ObjectLockedByBucketPolicy" if self.locked else refusal
+        if message := self.denial(method, environ["RAW_URI"]):
+            refusal = "403 AccessDenied"
         if writes and not refusal:
             self._written.add(path)
             if self.lost_answers:
@@ -77,7 +82,7 @@ class Store:
             environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
             start(refusal, [("Content-Type", "application/xml")])
             name = refusal.partition(" ")[2]
-            return [f"<Error><Code>{name}</Code><Message>{name}</Message></Error>".encode()]
+            return [f"<Error><Code>{name}</Code><Message>{message or name}</Message></Error>".encode()]
         answer: Iterable[bytes] = self._moto(environ, start)
         return answer
 
@@ -130,7 +135,7 @@ class Store:
             yield self
         finally:
             self.fault, self.clock_ahead, self.denies_delete = None, timedelta(), False
-            self.locked = False
+            self.locked, self.denial = False, lambda _method, _url: ""
             self.bucket.object_versions.delete()  # moto keeps objects for the lifetime of the process
             self.bucket.delete()
             self._server.shutdown()

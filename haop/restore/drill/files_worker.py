@@ -218,9 +218,11 @@ def compare(repositories: Repositories, job: Compare) -> Compared:
 
 def read(repositories: Repositories, snapshot: str) -> Read:
     """Read and verify all data of the repository with that snapshot, and keep none. A later one may still be empty."""
-    # Without a lock, a snapshot or a prune at the same time can look like damage.
-    restic, job = repositories.holding(snapshot), Check(reads_all=True)
-    if damage := maintenance.find_damage(restic, job) and maintenance.find_damage(restic, job):
+    # Without a lock, a snapshot or a prune at the same time can look like damage, or like a failure.
+    restic, job, is_suspect = repositories.holding(snapshot), Check(reads_all=True), True
+    with suppress(HaopError):
+        is_suspect = bool(maintenance.find_damage(restic, job))
+    if is_suspect and (damage := maintenance.find_damage(restic, job)):
         return Read(damage, 0)
     return Read("", sum(each["total_size"] for each in restic.run("stats", "--mode=raw-data").documents[-1:]))
 

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
@@ -28,8 +29,8 @@ class Lister(ABC):
         """Return the names of the folder's files and subfolders."""
 
     @abstractmethod
-    def objects(self) -> list[str]:
-        """Return relative paths, among which are those of all files of a repository in this folder."""
+    def objects(self) -> dict[str, int]:
+        """Return sizes by relative paths, among which are those of all files of a repository in this folder."""
 
 
 @dataclass(frozen=True)
@@ -39,8 +40,12 @@ class LocalLister(Lister):
     def names(self) -> list[str]:
         return [each.name for each in Path(self.path).glob("*")]
 
-    def objects(self) -> list[str]:
-        return [str(each.relative_to(self.path)) for each in Path(self.path).rglob("*")]
+    def objects(self) -> dict[str, int]:
+        sizes = {}
+        for path in Path(self.path).rglob("*"):
+            with suppress(FileNotFoundError):  # a lock, or a temporary file
+                sizes[str(path.relative_to(self.path))] = path.stat().st_size
+        return sizes
 
 
 @dataclass(frozen=True)
@@ -52,8 +57,9 @@ class BucketLister(Lister):
     def names(self) -> list[str]:
         return [each.rstrip("/") for each in self._list()]
 
-    def objects(self) -> list[str]:
-        return self._list("--recursive", "--files-only")
+    def objects(self) -> dict[str, int]:
+        entries = (each.partition(";") for each in self._list("--recursive", "--files-only", "--format=sp"))
+        return {path: int(size) for size, _, path in entries if size.isdecimal()}
 
     def _list(self, *options: str) -> list[str]:
         argv = ("rclone", "lsf", "--s3-no-head-object", *options, f"{self.path}/")
@@ -73,16 +79,18 @@ class SftpLister(Lister):
     environment: Mapping[str, str] = field(repr=False)
 
     def names(self) -> list[str]:
-        return self._list("")
+        return [*self._list("")]
 
-    def objects(self) -> list[str]:
+    def objects(self) -> dict[str, int]:
         # A pattern would cost a request for each file.
         return self._list("", "keys/", "index/", "snapshots/", *(f"data/{number:02x}/" for number in range(256)))
 
-    def _list(self, *folders: str) -> list[str]:
-        batch = "".join(f'-@ls -1 "{self.path}/{each}"\n' for each in folders)  # "-" goes on after an error
+    def _list(self, *folders: str) -> dict[str, int]:
+        batch = "".join(f'-@ls -ln "{self.path}/{each}"\n' for each in folders)  # "-" goes on after an error
         try:
             printed = programs.run(self.argv, stdin=batch, environment=self.environment, timeout=_SECONDS).stdout
         except CommandFailed as error:
             raise HaopError(f"the offsite store fails: {error.reason}") from error
-        return [each.strip().removeprefix(f"{self.path}/") for each in printed.splitlines()]
+        # With -n the client formats each line, and not the server: mode, links, user, group, size, date and path.
+        entries = (each.split(maxsplit=8) for each in printed.splitlines())
+        return {each[-1].removeprefix(f"{self.path}/"): int(each[4]) for each in entries if each[8:]}

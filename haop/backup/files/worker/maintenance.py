@@ -6,8 +6,9 @@ from bisect import bisect
 from collections.abc import Sequence
 
 from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot, StructureCheck
-from haop.backup.files.worker.repositories import Repositories, forget_objects, has_unreadable_snapshot, opens
-from haop.backup.files.worker.restic import FAILED, Restic
+from haop.backup.files.worker import damage
+from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
+from haop.backup.files.worker.restic import Restic
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
@@ -76,11 +77,7 @@ def check_structure(restic: Restic) -> StructureCheck:
 
 
 def _check(restic: Restic, *options: str) -> str:
-    output = restic.run("check", *options, accepted=[FAILED])
-    if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
-        raise HaopError(output.reason)
-    first = next(filter(None, output.errors), output.reason).removeprefix("error: ")
-    return first.partition("\n")[0][:200] if output.code else ""
+    return next(iter(damage.find(restic, *options)), "")[:200]
 
 
 def repair(repositories: Repositories, job: Repair) -> bool:
@@ -94,10 +91,10 @@ def repair(repositories: Repositories, job: Repair) -> bool:
         restic.run("repair", "snapshots", "--forget")
         return True
     restic.run("repair", "index")
-    output = restic.run("check", "--read-data", accepted=[FAILED])
-    if has_unreadable_snapshot(output):
+    errors = damage.find(restic, "--read-data")
+    if damage.has_unreadable_snapshot(errors):
         forget_objects()
         return False
-    if packs := [pack for each in output.of_type("summary") for pack in each.get("broken_packs") or ()]:
+    if packs := damage.broken_packs(errors):
         restic.run("repair", "packs", *packs)
     return True

@@ -5,19 +5,17 @@ Only the newest is written and pruned; a restore reads all that still open.
 """
 
 import re
-from collections.abc import Set
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from haop.backup.files.protocol import CACHE, Inspect, Snapshot, SnapshotsLost
-from haop.backup.files.worker.restic import FAILED, NO_KEY, NO_REPOSITORY, Output, Restic
-from haop.errors import HaopError
+from haop.backup.files.worker import damage
+from haop.backup.files.worker.restic import NO_KEY, NO_REPOSITORY, Restic
 from haop.system import state_file
 
 _LATER = re.compile(r"repository-([1-9]\d*)")
 _OBJECT = re.compile(r"config|(keys|index|snapshots|data/[0-9a-f]{2})/[0-9a-f]{64}")
-_MISSING = re.compile(r"does not exist|not found in (the )?(index|repository)")  # `restic check` has no code for it
-_UNREADABLE_SNAPSHOT = re.compile(r"failed to load snapshot .*: invalid data returned")
 _KNOWN_OBJECTS = Path(CACHE, "objects")  # of the newest repository, after its last snapshot
 
 
@@ -26,6 +24,7 @@ class Repositories:
 
     def __init__(self, first: Restic) -> None:
         self._first = first
+        self.is_suspect = False  # `for_snapshot` has found a sign of damage, which a check has to confirm
         later = (_LATER.fullmatch(name) for name in first.backend.lister.names())
         self._numbers = sorted({1, *(int(each[1]) for each in later if each)})
 
@@ -56,19 +55,36 @@ class Repositories:
         Raises:
             SnapshotsLost: objects are gone, and the job does not say that this has been reported.
         """
-        objects = _objects(self.newest)
-        known = set(_KNOWN_OBJECTS.read_text(encoding="utf-8").split()) if _KNOWN_OBJECTS.exists() else None
+        objects, known = _objects(self.newest), _known_objects()
         if not (objects or job.previous):
             return self.newest
-        loss = _loss(self.newest, objects, known)
+        loss = self._loss(objects, known)
         has_had_snapshots = job.previous or any(each.startswith(("snapshots/", "data/")) for each in objects)
         if loss and has_had_snapshots and not job.is_loss_reported:  # else an `init` was killed
             raise SnapshotsLost(loss)
-        if not loss and known and f"snapshots/{job.previous}" in known - objects:
+        if not loss and known and f"snapshots/{job.previous}" in known.keys() - objects.keys():
             raise SnapshotsLost("the newest snapshot was gone")
         if loss and objects:
             self._numbers.append(self._numbers[-1] + 1)
         return self.newest
+
+    def _loss(self, objects: Mapping[str, int], known: Mapping[str, int | None] | None) -> str:
+        """Return what the newest repository lacks. restic has to confirm it: a listing may be wrong, or follow a prune.
+
+        A key that exists, but does not take the password, is no loss: the password may be wrong.
+        """
+        if not (_has_key(objects) and "config" in objects):
+            return _lost_entry(self.newest, objects)
+        if known is not None and known.keys() <= objects.keys():
+            self.is_suspect = known != objects  # an object has another size, or is not of this machine's snapshots
+            return ""
+        errors = damage.find(self.newest, *["--with-cache"] * bool(known))  # after a repair the cache could hide damage
+        if damage.has_unreadable_snapshot(errors):
+            return "a snapshot in restic's repository was unreadable"
+        if damage.lacks_data(errors):
+            return "data of restic's repository were gone"
+        self.is_suspect = bool(errors) or any(objects.get(name, size) != size for name, size in (known or {}).items())
+        return ""
 
     def _numbered(self, number: int) -> Restic:
         if number == 1:
@@ -82,9 +98,10 @@ def inspect(repositories: Repositories, job: Inspect) -> bool:
     return True
 
 
-def remember_objects(restic: Restic) -> None:
-    """Record the objects of a repository that is whole. While none of them is gone, it needs no `restic check`."""
-    state_file.replace(_KNOWN_OBJECTS, "\n".join(sorted(_objects(restic))), mode=0o600, durable=False)
+def remember_objects(restic: Restic, *, is_verified: bool) -> None:
+    """Record a repository's objects and their sizes. While the listing stays the same, it needs no `restic check`."""
+    lines = (f"{name} {size}" if is_verified else name for name, size in sorted(_objects(restic).items()))
+    state_file.replace(_KNOWN_OBJECTS, "\n".join(lines), mode=0o600, durable=False)
 
 
 def forget_objects() -> None:
@@ -97,38 +114,26 @@ def opens(restic: Restic) -> bool:
     return not restic.run("cat", "config", "--no-lock", accepted=[NO_REPOSITORY, NO_KEY]).code
 
 
-def has_unreadable_snapshot(check: Output) -> bool:
-    """Return whether `restic check` has found a damaged file in `snapshots/`, which restic 0.18 cannot remove."""
-    return any(map(_UNREADABLE_SNAPSHOT.search, check.errors))
+def _objects(restic: Restic) -> dict[str, int]:
+    return {name: size for name, size in restic.backend.lister.objects().items() if _OBJECT.fullmatch(name)}
 
 
-def _objects(restic: Restic) -> set[str]:
-    return {each for each in restic.backend.lister.objects() if _OBJECT.fullmatch(each)}
+def _known_objects() -> dict[str, int | None] | None:
+    """Return the objects after the last snapshot. One without a size is not verified; 0.6.0 has recorded none."""
+    if not _KNOWN_OBJECTS.exists():
+        return None
+    entries = (line.partition(" ") for line in _KNOWN_OBJECTS.read_text(encoding="utf-8").splitlines())
+    return {name: int(size) if size.isdecimal() else None for name, _, size in entries}
 
 
-def _loss(restic: Restic, objects: Set[str], known: Set[str] | None) -> str:
-    """Return what the repository lacks. restic itself has to confirm it: a listing may be wrong, or follow a prune.
-
-    A key that exists, but does not take the password, is no loss: the password may be wrong.
-    """
-    has_key = any(each.startswith("keys/") for each in objects)
-    if not (has_key and "config" in objects):
-        if opens(restic):
-            return ""
-        if not objects:
-            return "restic's repository was gone"
-        return f"the {'configuration' if has_key else 'key'} of restic's repository was gone"
-    if known is not None and known <= objects:
+def _lost_entry(restic: Restic, objects: Collection[str]) -> str:
+    """Return what is gone of a repository that does not open, whose listing lacks its key or its configuration."""
+    if opens(restic):
         return ""
-    return _checked_loss(restic, with_cache=bool(known))  # after a repair the cache could hide the damage
+    if not objects:
+        return "restic's repository was gone"
+    return f"the {'configuration' if _has_key(objects) else 'key'} of restic's repository was gone"
 
 
-def _checked_loss(restic: Restic, *, with_cache: bool) -> str:
-    output = restic.run("check", *["--with-cache"] * with_cache, accepted=[FAILED])
-    if has_unreadable_snapshot(output):
-        return "a snapshot in restic's repository was unreadable"
-    if output.code and any(map(_MISSING.search, (*output.errors, *output.lines))):
-        return "data of restic's repository were gone"
-    if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
-        raise HaopError(output.reason)
-    return ""  # the weekly test reports any other damage
+def _has_key(objects: Collection[str]) -> bool:
+    return any(each.startswith("keys/") for each in objects)

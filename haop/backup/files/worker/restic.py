@@ -18,6 +18,7 @@ from haop.system import programs
 
 FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED, NO_KEY = 1, 3, 10, 11, 12  # exit codes
 _LOCKED_BY_ANOTHER = "another machine has locked the snapshots; the lock of a lost machine expires in 30 minutes"
+_RAISE_CAP = "raise it on Backblaze's page Caps & Alerts"
 # restic would go on for 15 minutes. Its pauses double, so one of 20 s comes after about half a minute.
 _LONG_RETRY = re.compile(r"returned error, retrying after (?:[2-5]\d(?:\.\d+)?s|\d+m[\d.]+s): (.*)")
 
@@ -66,8 +67,17 @@ class Restic:
         if output.code == _LOCKED:  # its holder may be pruning, and haop cannot know that its machine is off
             raise HaopError(_LOCKED_BY_ANOTHER)
         if output.code and output.code not in accepted:
-            raise HaopError(output.reason)
+            raise self.failure(output.reason)
         return output
+
+    def failure(self, reason: str) -> HaopError:
+        """Return the error for a reason that restic has given. Backblaze enforces its caps by denying access."""
+        if "cap exceeded" in reason:
+            return HaopError(f"the offsite store has reached a cap; {_RAISE_CAP}: {reason}")
+        # The answer to a HEAD request has no text that could name the cap.
+        if "Access Denied" in reason and ".backblazeb2.com" in self.backend.environment["RESTIC_REPOSITORY"]:
+            return HaopError(f"the offsite store refuses the key, or has reached a cap; if so, {_RAISE_CAP}: {reason}")
+        return HaopError(reason)
 
     def snapshots(self) -> list[Snapshot]:
         """Return the snapshots, the oldest first; none if the repository does not exist."""
@@ -90,7 +100,7 @@ class Restic:
             elif document is not None:
                 output.documents.append(document)
             elif retry := _LONG_RETRY.search(line):
-                raise HaopError(retry[1] if self.backend.folder else f"the offsite store fails: {retry[1]}")
+                raise self.failure(retry[1] if self.backend.folder else f"the offsite store fails: {retry[1]}")
             else:
                 output.lines.append(line)
 

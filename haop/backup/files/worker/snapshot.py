@@ -44,7 +44,7 @@ def take(repositories: Repositories, job: Take) -> Taken:
         job.manifest,
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
         problems=(*problems, *(each.loss for each in lacking)),
-        full_at={each.name: each.at for each in lacking if each.at},
+        full_at={each.name: each.at for each in sorted(lacking, key=lambda each: each.files) if each.at},
         file_counts={each.name: each.files for each in contents if each.files},
         path_checksums={each.name: each.checksums for each in contents if each.checksums},
         sqlite_files=tuple(copied),
@@ -56,7 +56,8 @@ def take(repositories: Repositories, job: Take) -> Taken:
         *(f"--exclude={literal(top)}/{pattern}" for top, pattern in job.excluded),
     )
     summary, unread = _store(restic, manifest, options, rereads=job.rereads)
-    remember_objects(restic)
+    check = maintenance.check_structure(restic) if job.checks or repositories.is_suspect else StructureCheck()
+    remember_objects(restic, is_verified=not (repositories.is_suspect and check.failure))
     return Taken(
         snapshot=summary["snapshot_id"],
         files=summary["total_files_processed"] - len(copied) - 1,
@@ -68,7 +69,7 @@ def take(repositories: Repositories, job: Take) -> Taken:
         lacking=tuple(lacking),
         refuses_deletion=restic.backend.refuses_deletion,
         began=datetime.fromisoformat(summary["backup_start"]).timestamp() if "backup_start" in summary else 0,
-        check=maintenance.check_structure(restic) if job.checks else StructureCheck(),
+        check=check,
     )
 
 
