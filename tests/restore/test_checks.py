@@ -30,7 +30,7 @@ EXPECTED = {
     "copy": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, NOTHING, NOTHING),
     "cluster": (NOTHING, NOTE, NOTE, NOTE, NOTHING, MISSING, MISSING),
     "from-backup": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, MISSING, MISSING),
-    "machine": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, MISSING, NOTHING),
+    "machine": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, NOTHING, NOTHING),
 }
 WORDS = 2000
 DATA = f"""
@@ -147,7 +147,8 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
     assert "--to-time" in stack.haop("restore", "file", "media", "--yes", code=2)
     without_uploads = later_than_now()
     outcome = restore(stack, "restore", "file", "media", "--to-time", without_uploads)
-    assert (uploads(stack, follow(stack, outcome, "snapshot")), uploads(stack, f"{stack.name}_media")) == (60, 0)
+    assert (follow(stack, outcome, "snapshot"), uploads(stack, f"{stack.name}_media")) == (f"{stack.name}_media", 60)
+    stack.docker("compose", "exec", "app", "sh", "-c", "rm /media/*")  # the later restores meet that danger too
 
     copy = stack.folder.with_name(f"{stack.name}copy")
     restore(stack, "copy", str(copy), f"--first-port={free_ports(2)}", "--to-time", stack.target)
@@ -178,6 +179,9 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
     stack.folder.mkdir()
     restore(stack, "restore", "machine", recovery_file, "--line=original", "--production", "--to-time", without_uploads)
     assert found_by_index(stack, "words") == WORDS
-    assert stack.docker("compose", "ps", "--services") == "db", "an application without its uploads must not start"
+    assert (stack.docker("compose", "ps", "--services").split(), uploads(stack, f"{stack.name}_media")) == (
+        ["app", "db"],
+        60,
+    )
 
     assert stack.found == {kind: (*row, 3 if MISSING in row else 0) for kind, row in EXPECTED.items()}

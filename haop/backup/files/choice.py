@@ -26,6 +26,7 @@ class Choice:
     until: float | None = None  # the target's time; None for an LSN, whose time only the WAL has
     is_exact: bool = False  # the snapshot was taken for the target
     fuller: Snapshot | None = None  # the one before the largest loss of files, if it has more files
+    notes: tuple[str, ...] = ()  # about the mounts that come from another snapshot
 
     @property
     def is_late(self) -> bool:
@@ -36,6 +37,7 @@ class Choice:
         """Yield how the files may differ from those at the target."""
         if REPAIRED in self.snapshot.tags:
             yield DAMAGED
+        yield from self.notes
         yield from self.uncertainties()
 
     def uncertainties(self) -> Iterator[str]:

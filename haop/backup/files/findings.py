@@ -105,7 +105,7 @@ def emptied_hint(lost: Contents, where: str = "") -> Hint:
     """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
     time = f'"{moment(lost.at)}"' if lost.at else "TIME"
     restore = Hint(
-        f"to get a copy of the files, in the application's folder {where or 'run: '}haop restore "
+        f"to get the files, in the application's folder {where or 'run: '}haop restore "
         f"file {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
         "haop acknowledge",
         "restore",

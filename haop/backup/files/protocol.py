@@ -86,7 +86,7 @@ class Take:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StructureCheck:
-    """The result of the check that `Take.checks` asks for."""
+    """The result of the check that `Take.checks` asks for, or that a changed listing has made necessary."""
 
     damage: str = ""
     failure: str = ""  # why the check has no result
@@ -174,6 +174,17 @@ class DeletedUploads:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Refill:
+    """A mount that was emptied, and the last snapshot that has its files."""
+
+    snapshot: str
+    manifest: Manifest  # of that snapshot
+    source: str  # the mount's path in that snapshot
+    path: str  # and in the snapshot that is restored; a deployment may have renamed the mount
+    is_gone: bool  # the latter has no such path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
     """Where a mount of a snapshot goes."""
 
@@ -196,6 +207,7 @@ class Restore:
     until: float  # if they are older than this
     only_additions: bool
     is_resumable: bool  # a failure leaves the downloads for the next attempt
+    refills: tuple[Refill, ...] = ()
     stages_only: bool = False  # the files stay in the staging folder, for a `Swap`
     user: int  # this machine's operator
     group: int
@@ -205,6 +217,7 @@ class Restore:
 class RestoredFiles:
     found: bool = False  # whether the snapshots have anything for the placements
     kept: list[str] = field(default_factory=list)  # paths of the container that have other content, or additional code
+    unfilled: dict[str, str] = field(default_factory=dict)  # why a `Refill` has failed, by its path
     has_other_name: bool = False
     files: int = 0  # and links, that the snapshots have for the placements
     is_folder: bool = False  # the wanted path of the last placement

@@ -15,7 +15,16 @@ from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.mounts import operator_ids
-from haop.backup.files.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
+from haop.backup.files.protocol import (
+    Listing,
+    ListSnapshots,
+    Placement,
+    ReadManifest,
+    Refill,
+    Restore,
+    RestoredFiles,
+    Snapshot,
+)
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.daemon import Docker
 from haop.guard import config as guard
@@ -122,6 +131,7 @@ def run(
     only_additions: bool = False,
     is_resumable: bool = False,
     stages_only: bool = False,
+    refills: Sequence[Refill] = (),
 ) -> RestoredFiles:
     """Restore the chosen files into their places. The result's paths are those of this machine."""
     for place in targets:
@@ -146,6 +156,7 @@ def run(
         until=chosen.until or 0,
         only_additions=only_additions,
         is_resumable=is_resumable,
+        refills=tuple(refills),
         stages_only=stages_only,
         user=user,
         group=group,

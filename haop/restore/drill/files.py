@@ -25,7 +25,7 @@ from haop.model.text import abridged_list
 from haop.restore.drill import files_worker, store
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
 from haop.restore.drill.scratch import Needs, Scratch
-from haop.restore.machine.files import StoredFiles
+from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.system import package
 
 T = TypeVar("T")

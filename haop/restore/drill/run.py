@@ -32,7 +32,7 @@ from haop.restore.drill.scratch import Halted, NoRoom, Scratch
 from haop.restore.drill.store import SandboxStore
 from haop.restore.machine import files as machine_files
 from haop.restore.machine import stored
-from haop.restore.machine.files import StoredFiles
+from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.restore.machine.stored import StoredProject
 from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK

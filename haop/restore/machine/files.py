@@ -13,7 +13,6 @@ from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, jobs, restore
-from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.restore import Place
@@ -28,7 +27,9 @@ from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.model.text import one_line, size
+from haop.model.text import abridged_list, one_line, size
+from haop.restore.checks.snapshot import file_command
+from haop.restore.machine.emptied_mounts import StoredFiles, refilled
 from haop.restore.machine.stored import StoredProject
 from haop.restore.preflight import Preflight
 from haop.restore.request import Source
@@ -36,18 +37,9 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 
+TO_GET = "to get the backup's beside them: haop restore file PATH, with your target"
 _USUAL_DELAY_SECONDS = 900  # of the WAL in the store
 _WAYS_OUT = "if objects were deleted or overwritten: --store-as-of TIME; to restore only the database: --no-files"
-
-
-@dataclass(frozen=True, slots=True)
-class StoredFiles:
-    """The snapshot that fits the restore's target."""
-
-    repository: FileRepository
-    chosen: Choice
-    manifest: Manifest
-    is_latest: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,15 +99,30 @@ class FileRestore:
         other_machine.require_empty_volume(spec)
 
     def run(self, progress: Progress) -> Sequence[str]:
-        """Restore the files, and return the paths that were here and differ from the snapshot."""
+        """Restore the files, and return a sentence for each way in which they differ from the snapshot."""
         stored = self.stored
         try:
-            return restore.run(
-                stored.repository, stored.chosen, stored.manifest, self.places, progress, is_resumable=True
-            ).kept
+            done = restore.run(
+                stored.repository,
+                stored.chosen,
+                stored.manifest,
+                self.places,
+                progress,
+                is_resumable=True,
+                refills=stored.refills,
+            )
         except HaopError as error:
             hint = f"to go on, repeat the command; {_WAYS_OUT}"
             raise HaopError(f"the files were not restored: {error.message}", hint=hint) from error
+        differences = []
+        if paths := [os.path.relpath(each) if each.startswith("/") else each for each in done.kept]:
+            names = abridged_list(paths, len(paths))
+            differences.append(f"these files were here, differ from the backup, and stay: {names}; {TO_GET}")
+        for refill in (each for each in stored.refills if each.path in done.unfilled):
+            name, reason = stored.manifest.mount_of(refill.path).name, done.unfilled[refill.path]
+            command = file_command(name, next(each.ended for each in stored.snapshots if each.id == refill.snapshot))
+            differences.append(f"{name} was emptied, and its earlier files were not restored: {reason}; try: {command}")
+        return differences
 
     def fit_to_database(self, recovery: Recovery, checks: Preflight, operator: Operator) -> None:
         """Add the next snapshot's uploads for a target whose time only the recovery has shown, and report a gap."""
@@ -148,7 +155,7 @@ def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFil
             return None
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
-    return choose(repository, stored, source, operator)
+    return refilled(choose(repository, stored, source, operator), operator)
 
 
 def choose(repository: FileRepository, stored: StoredProject, source: Source, progress: Progress) -> StoredFiles:
@@ -160,7 +167,7 @@ def choose(repository: FileRepository, stored: StoredProject, source: Source, pr
             end = lineage.last_write or SYSTEM_CLOCK.now()
             chosen = choice.for_target(snapshots, source.target, lineage.repository, end)
             manifest = restore.read_manifest(repository, listing, chosen.snapshot, progress)
-            return StoredFiles(repository, chosen, manifest, is_latest=source.target == Target())
+            return StoredFiles(repository, chosen, manifest, source.target == Target(), snapshots)
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
     raise Refused("the store has no snapshot of the application's files", hint=_WAYS_OUT)

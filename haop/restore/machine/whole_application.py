@@ -19,9 +19,8 @@ from haop.core.project import private_folder
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
-from haop.model.text import abridged_list
 from haop.restore.machine import compose_files, plan, secrets, version
-from haop.restore.machine.files import FileRestore
+from haop.restore.machine.files import TO_GET, FileRestore
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
@@ -30,8 +29,6 @@ from haop.restore.preflight import Preflight
 from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
-
-_TO_GET = "to get the backup's beside them: haop restore file PATH, with your target"
 
 
 def prepare(
@@ -156,12 +153,12 @@ def _as_deployed(planned: Plan, manifest: Manifest) -> StoredProject:
 
 def _doubts(files: FileRestore, begun: StoreRestore) -> list[str]:
     """Return the reasons for which the application may not fit the restored database and files."""
-    other = f"the first attempt has restored the files of another snapshot; {_TO_GET}"
+    other = f"the first attempt has restored the files of another snapshot; {TO_GET}"
     return [*begun.doubts, *([other] if begun.snapshot != files.stored.chosen.snapshot.id else [])]
 
 
 def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Sequence[str]:
-    """Restore the files unless an earlier call has, and return the paths that differ from the snapshot."""
+    """Restore the files unless an earlier call has, and return how they differ from the snapshot."""
     folder, records = Path(files.site.folder), planned.root / DOT_HAOP
     snapshot = files.stored.chosen.snapshot.id
     done = StoreRestore(
@@ -180,8 +177,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
 
 
 def _differences(files: FileRestore, planned: Plan, others: Sequence[str]) -> Iterator[str]:
-    if paths := [os.path.relpath(each) if each.startswith("/") else each for each in others]:
-        yield f"these files were here, differ from the backup, and stay: {abridged_list(paths, len(paths))}; {_TO_GET}"
+    yield from others
     yield from (f"{path} was not restored: it is {why} here" for path, why in files.declined.items())
     if not planned.application:
         return

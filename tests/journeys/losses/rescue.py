@@ -7,7 +7,9 @@ from tests.journeys.losses.oracle import Restored
 
 _FILE = "kept-recovery.env"
 _WAYS_OUT = ("--accept-loss", "--no-files")
-_REMARK = re.compile(r"(?m)^\s*((?:missing|unknown|not in the backup|not restored):.*|.*is not complete.*)")
+_REMARK = re.compile(
+    r"(?m)^\s*((?:missing|unknown|not in the backup|not restored):.*|.*(?:is not complete|was emptied).*)"
+)
 _FILE_COMMAND = re.compile(r"""haop (restore file \S+ --to-time (?:"[^"]+"|[\w:+-]+))""")
 _SCANS = {"Seq Scan": "enable_indexscan", "Index Only Scan": "enable_seqscan"}
 

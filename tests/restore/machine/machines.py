@@ -58,7 +58,7 @@ def remove(stack):
 
 
 @contextmanager
-def lost_stack(command, change, /, **service):
+def lost_stack(command, change, /, *, backup_code=0, **service):
     """Protect or adopt a stack with `--offsite`, let `change` work on it, and remove it once the store has that."""
     with plain(**service) as stack, Store(docker_bridge()).running() as store:
         with pytest.MonkeyPatch.context() as patch:
@@ -68,7 +68,7 @@ def lost_stack(command, change, /, **service):
         stack.bucket = store.bucket
         change(stack)
         del stack.bucket  # the stack is copied
-        stack.haop("backup", "--full")
+        stack.haop("backup", "--full", code=backup_code)
         stack.docker("restart", f"{stack.project.name}-offsite-1")  # it begins with an upload
         newest, copied = max(stack.repository.glob("backups/*.info")).stem, stack.repository / "offsite.backups"
         wait_until(lambda: newest in copied.read_text(), deadline=240, pause=1, waiting_for="the upload")

@@ -7,8 +7,10 @@ import os
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
+from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.files.file_kinds import is_code, is_read_by_compose, may_be_recovery_file
 from haop.backup.files.manifest import sqlite_copy_path
@@ -17,6 +19,7 @@ from haop.backup.files.protocol import (
     WORK,
     Placement,
     ReadManifest,
+    Refill,
     Restore,
     RestoredFiles,
 )
@@ -27,6 +30,7 @@ from haop.backup.files.worker.merging import has_files, is_folder, merge
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import literal
 from haop.backup.files.worker.swap import STAGED, staging_for
+from haop.errors import HaopError
 from haop.system import programs
 
 
@@ -44,7 +48,7 @@ def run(repositories: Repositories, job: Restore) -> RestoredFiles:
     try:
         for staging in stagings:
             _prepare_staging(staging, attempt if job.is_resumable else None)
-        found = [each for each in mounts if each.download(uploads)]
+        found = [each for each in mounts if each.download(uploads, result)]
         keeps_downloads, result.found = False, bool(found)
         for mount in found:
             mount.install(result)
@@ -77,11 +81,12 @@ class _MountRestore:
         is_file = self._staged("files", self._wanted).is_file()
         return SQLITE_JOURNALS if is_file and self._job.manifest.has_database_at(str(self._wanted)) else ()
 
-    def download(self, uploads: Sequence[str]) -> bool:
+    def download(self, uploads: Sequence[str], result: RestoredFiles) -> bool:
         """Fill the staging folder, and return whether the snapshots have the wanted path."""
         job = self._job
         (self._staging / "files").mkdir(parents=True, exist_ok=True)
-        if not job.only_additions:
+        refills = [each for each in job.refills if PurePosixPath(each.path).is_relative_to(self._path)]
+        if not (job.only_additions or any(each.is_gone for each in refills)):
             pattern = literal(f"/{self._wanted.relative_to(self._path.parent)}")
             self._download(job.snapshot, str(self._path), "files", f"--include={pattern}")
             if self._journals and str(self._wanted) not in job.manifest.sqlite_files:  # it has no consistent copy
@@ -89,6 +94,11 @@ class _MountRestore:
                 self._download(job.snapshot, str(self._path), "files", *includes)
             self._install_sqlite_copies(pattern)
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
+        for number, refill in enumerate(refills):
+            try:
+                self._refill(refill, f"full-{number}", result)
+            except HaopError as error:  # damage to an old snapshot must not cost all other files
+                result.unfilled[refill.path] = error.message
         for path in (self._staged("files", self._path / each) for each in self._placement.closed):
             if os.path.lexists(path) and path.parent.resolve() == path.parent:  # the data directory has moved since
                 shutil.rmtree(path) if is_folder(path) else path.unlink()
@@ -120,6 +130,28 @@ class _MountRestore:
             whole = {self._staged("files", each) for each in inner} | {top / ".git"}
             result.kept += self._additional_code(top, target)
         result.kept += merge(top, target, whole)
+
+    def _refill(self, refill: Refill, part: str, result: RestoredFiles) -> None:
+        """Stage an emptied mount from its last full snapshot, with the files that only the later snapshot has.
+
+        An application that starts on an empty volume writes new keys and databases, under the names of the lost ones.
+        """
+        job = replace(self._job, snapshot=refill.snapshot, manifest=refill.manifest, following=None, refills=())
+        placement = Placement(path=refill.source, folder=self._placement.folder)
+        earlier = _MountRestore(self._repositories, job, placement, str(self._staging / part))
+        full, later = earlier._staged("files", refill.source), self._staged("files", refill.path)
+        if not earlier.download((), result) or later.parent.resolve() != later.parent:
+            raise HaopError("its path is missing, or leads through a symbolic link")
+        if os.path.lexists(later):
+            inner = (each for each in self._job.manifest.database_paths if is_in(each, refill.path))
+            databases = {self._staged("files", each) for each in inner}
+            for database in (each for each in databases if os.path.lexists(full / each.relative_to(later))):
+                for suffix in SQLITE_JOURNALS if database.is_file() else ():
+                    Path(f"{database}{suffix}").unlink(missing_ok=True)
+            merge(later, full, databases)
+            shutil.rmtree(later) if is_folder(later) else later.unlink()
+        later.parent.mkdir(parents=True, exist_ok=True)
+        full.rename(later)
 
     def _is_taken(self, path: Path, *, is_for_folder: bool) -> bool:
         if is_for_folder:  # Docker creates an empty folder for a mount that is gone
