@@ -4,6 +4,9 @@ import json
 import re
 import shlex
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -148,3 +151,31 @@ def test_a_dropped_column_returns_with_not_null_and_its_default_as_in_a_twin(sho
     columns = "SELECT column_name, is_nullable, column_default FROM information_schema.columns WHERE table_name = '{}'"
     assert sorted(shop.sql(columns.format("orders"))) == sorted(shop.sql(columns.format("twin")))
     assert shop.rows("orders") == shop.rows("twin")
+
+
+def reader_kilobytes(database):
+    """Return the peak memory of the sessions that read the rows of this database in a recovered copy."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError, TypeError):  # it has ended
+            if f"haop_rows_reader {database.name}".encode() in (process / "cmdline").read_bytes():
+                yield int(re.search(r"VmHWM:\s*(\d+)", (process / "status").read_text())[1])
+
+
+def test_rows_of_many_partitions_are_read_with_little_memory(books):
+    books.write("""CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1);
+        CREATE TABLE events (day int, id int, author int REFERENCES users, PRIMARY KEY (day, id))
+        PARTITION BY LIST (day)""")
+    books.write("; ".join(f"CREATE TABLE day_{n} PARTITION OF events FOR VALUES IN ({n})" for n in range(200)))
+    books.write("""INSERT INTO events SELECT n / 40, n, 1 FROM generate_series(0, 7999) AS n;
+        CREATE TABLE stars (id int PRIMARY KEY, day int, event int, FOREIGN KEY (day, event) REFERENCES events);
+        INSERT INTO stars VALUES (1, 5, 200), (2, 6, 240)""")
+    expected = books.rows("events", "stars")
+    commit = books.commit("DELETE FROM stars WHERE id = 1; DELETE FROM events WHERE id = 200")
+    peaks = []
+    with ThreadPoolExecutor(1) as pool:
+        restoring = pool.submit(restore, books, "events", "true", "--before", commit)
+        while wait([restoring], timeout=0.1).not_done:
+            peaks += reader_kilobytes(books)
+        restoring.result()
+    assert books.rows("events", "stars") == expected
+    assert max(peaks) < 200_000

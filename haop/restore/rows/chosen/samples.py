@@ -21,8 +21,9 @@ _SECRET_COLUMN = re.compile(
     r"pass(?!port|enger)|pwd|secret|token|salt|credential|otp|(?<![a-z])pin(?![a-z])|.key", re.IGNORECASE
 )
 _SECRET_TABLE = re.compile(r"secret|token|credential|session|keys?\"?$", re.IGNORECASE)
-# Random text has letters and digits, and no space. A word of so many letters is rare, too.
-_RANDOM = re.compile(r"(?=[\w+=-]*\d)(?=[\w+=-]*[a-z])[\w+=-]{20,}|[a-z]{28,}", re.IGNORECASE | re.ASCII)
+_LONG_WORD = re.compile(r"[\w+=-]{20,}", re.ASCII)
+# Unlike a slug, random text has a long part in which letters and digits are mixed, or a very long one.
+_RANDOM = re.compile(r"(?=[a-z]*\d)(?=\d*[a-z])[a-z\d]{12}|[a-z]{28}", re.IGNORECASE)
 _NO_SECRETS = ("boolean", "date", "time", "interval")  # the beginnings of types
 _LONG_SECRET, _SHOWN = 16, 4  # of a long secret, the beginning tells it from others
 
@@ -102,7 +103,16 @@ def _without_secrets(table: EarlierTable, column: EarlierColumn, text: str) -> s
     is_long = len(text) >= _LONG_SECRET
     if _SECRET_COLUMN.search(column.name) or (is_long and _SECRET_TABLE.search(table.root_name)):
         return f"{text[:_SHOWN]}…" if is_long else "…"
-    return text if column.type == "uuid" else _RANDOM.sub(lambda match: f"{match[0][:_SHOWN]}…", text)
+    return text if column.type == "uuid" else _LONG_WORD.sub(_unless_random, text)
+
+
+def _unless_random(word: re.Match[str]) -> str:
+    """Return a word, or only its beginning if it looks random.
+
+    >>> _LONG_WORD.sub(_unless_random, "/my-review-of-2024-in-short?k=ghp_16C7e42F292c6912E7710c")
+    '/my-review-of-2024-in-short?k=gh…'
+    """
+    return f"{word[0][:_SHOWN]}…" if _RANDOM.search(word[0]) else word[0]
 
 
 def _is_taken(entry: Entry) -> bool:
