@@ -15,6 +15,12 @@ refuse_unreadable() {
     if has_met_damage "$state/errors"; then
         refuse "objects of the offsite store were overwritten or damaged ($reason). $(earlier_versions_hint)"
     fi
+    # Backblaze enforces its caps by denying access, and its answer to a HEAD request has no text that could say so.
+    raise_cap="raise it on Backblaze's page Caps & Alerts, or wait for the next day"
+    if grep -q 'cap exceeded' "$state/errors"; then refuse "the offsite store has reached a cap; $raise_cap: $reason"; fi
+    case "${HAOP_ENDPOINT:-} $reason" in
+        *.backblazeb2.com*Forbidden*) refuse "the offsite store refuses the key, or has reached a cap; if so, $raise_cap: $reason" ;;
+    esac
     case $reason in
         *InvalidAccessKeyId* | *SignatureDoesNotMatch* | *AccessDenied* | *Forbidden*)
             refuse "the offsite store refuses the key; check OFFSITE_KEY_ID, OFFSITE_KEY and the key's rights${store_time:+ to list and read versions}: $reason" ;;

@@ -17,7 +17,7 @@ from tests.backup.offsite_shell import (
     store,
     wal,
 )
-from tests.backup.store import BUCKET
+from tests.backup.store import BUCKET, CAP_EXCEEDED
 
 __all__ = ["machine", "store"]  # fixtures
 
@@ -250,6 +250,12 @@ def test_each_reason_for_an_unreadable_store_is_named(machine, store):
     assert "OFFSITE_PASSWORD is wrong" in first.read("list", code=78)
     first.put("../secrets/key", "another")
     assert "refuses the key" in first.read("list", code=78)
+
+
+def test_backblazes_cap_is_not_taken_for_a_wrong_key(machine, store):
+    first = machine().start()
+    store.denial = lambda method, url: CAP_EXCEEDED if method in {"GET", "HEAD"} and "prefix=" not in url else ""
+    assert "has reached a cap; raise it" in first.read("list", code=78)
 
 
 def test_the_delay_doubles_after_each_failure(machine):
