@@ -344,8 +344,9 @@ class Repository:
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
         exempt = {name for each in self.backups if each.is_exempt for name in self.chain(each)}
+        starts = {each.id: self.number(each.start) for each in self.backups}
         for each in self.backups:
-            if each.id in exempt and history.has(each.timeline, each.end) and self.number(each.start) <= last + 1:
+            if each.id in exempt and history.has(each.timeline, each.end) and starts[self.chain(each)[0]] <= last + 1:
                 last = max(last, self.number(each.end))
         return backup.id in exempt and last + 1 not in numbers and any(number > last for number in numbers)
 

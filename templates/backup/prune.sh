@@ -5,7 +5,8 @@
 #            in that time can be restored; the HAOP_MINIMUM newest; while restore tests fail, the last that has passed one,
 #            unless the disk is low; and their parents
 #   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that has passed a drill or a
-#            restore test, or a weekly or monthly one, or the parent of such a backup
+#            restore test, or a weekly or monthly one, or the parent of such a backup. An incremental one keeps
+#            the WAL since its full backup, which is the only sound way to its state
 #   doomed   expired
 retention() {  # the output of periodic_backups
     tried=$(cat "$repository/tried" 2>/dev/null || true) fallback=''
@@ -13,7 +14,8 @@ retention() {  # the output of periodic_backups
     list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v now="$(timestamp_ago 0)" -v minimum="$HAOP_MINIMUM" \
         -v drilled="$(cat "$repository/drilled" 2>/dev/null)" -v tried="$tried" -v fallback="$fallback" \
         -v periodic="$(printf '%s' "$1" | tr '\n' ' ')" '
-        { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
+        { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes" }
+        { begins[$1] = $2 in begins ? begins[$2] : $4; wal[$1] = begins[$1] " " $5 }
         $8 == "kept" || $1 == drilled || $1 == tried || index(periodic, $1) { alone[$1] = 1 }
         END {
             # After a wrong clock: a backup that is dated in the future is as old as the next one, and none is older than

@@ -50,14 +50,16 @@ def test_a_week_begins_on_monday(folder, first, monday):
     assert calendar.prune()[:-2] == [first, monday]
 
 
-def test_an_incremental_backup_stays_with_its_parents(folder):
+def test_an_incremental_backup_stays_with_its_parents_and_the_wal_since_the_full_one(folder):
     calendar = Calendar(folder, "keep_weekly = 1")
-    calendar.add("2024-01-06", segments=1)
-    calendar.add(*days_from("2024-01-07", 3), full=False, segments=1)
+    calendar.add("2024-01-06")
+    calendar.add(*days_from("2024-01-07", 3), full=False)
     calendar.add("2024-02-01", "2024-03-01")
     assert calendar.prune()[:-2] == ["2024-01-06", "2024-01-07", "2024-01-08"]
     found = calendar.state()  # `haop backup verify` must not miss the WAL after any of the three
     assert [*map(found.is_standalone, found.backups)] == [True, True, True, False, False]
+    first, last = found.number(found.backups[0].start), found.number(found.backups[2].end)
+    assert {*range(first, last + 1)} <= {*found.numbers(found.history)}
 
 
 def test_sound_backups_are_preferred(folder):

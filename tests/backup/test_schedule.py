@@ -119,7 +119,7 @@ def test_last_backup_that_passed_stays_with_its_parent_here_and_offsite(backups,
     removed = (backups.home / "offsite.removed").read_text().split()
     assert {name[8:24] for name in removed if name.startswith("backups/")} == {between, older}
     segments = {int(name[20:28], 16) for name in removed if name.startswith("wal/")}
-    assert segments == ({1, 2} if keeps_later_wal else {1, 2, 4, 6, 7, 8})
+    assert segments == ({1, 2} if keeps_later_wal else {1, 2, 6, 7, 8})
     found = backups.read()
     assert found.is_standalone(found.backups[1]) is not keeps_later_wal
 

@@ -94,6 +94,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
         with progress.step("choose the backup"):
             before, after = recoveries.result()
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
+    checks.check_backup(before)
     checks.run(
         Check.SNAPSHOT, lambda: snapshot.of_deleted_uploads(cluster, before, chosen.began, chosen.ended, progress)
     )

@@ -126,6 +126,7 @@ def plan(
             endpoint.result()  # its error comes first
             raise
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
+    checks.check_backup(recovery)
     return Plan(selection, recovery, endpoint.result())
 
 

@@ -16,11 +16,11 @@ BEGIN
         BEGIN
             EXECUTE format('COPY (SELECT WHERE false) TO PROGRAM %L',
                 format($$trap '' INT TERM; df -Pk pg_wal/ | awk 'END { exit !($4 >= %s) }'$$, 3 * held_kib));
-        EXCEPTION WHEN OTHERS THEN
+        EXCEPTION WHEN OTHERS THEN  -- Unknown space counts as none, because a gap does less harm than a full disk.
             IF held_from IS NOT NULL THEN
                 PERFORM pg_drop_replication_slot('haop_hold');
-                RETURN NEXT format('%s of WAL are not archived, which is over a quarter of the free space: the server may remove them',
-                    pg_size_pretty(1024 * held_kib));
+                RETURN NEXT format('%s of WAL are not archived, which is over a quarter of the free space, or df has failed: '
+                    'the server may remove them', pg_size_pretty(1024 * held_kib));
             END IF;
             RETURN;
         END;
