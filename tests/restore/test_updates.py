@@ -46,7 +46,8 @@ def update_and_migrate(stack):
         changes = stack.haop("backup", "changes", "--json")["changes"]
         return next((change["commit"] for change in changes if change["kind"] == "updated"), None)
 
-    return "restore", "cluster", "--before", poll(commit, deadline=60, waiting_for="the commit"), "--json"
+    # After a restore, only the timeline tells the commit from later WAL at its position.
+    return "restore", "cluster", "--before", f"{poll(commit, deadline=60, waiting_for='the commit')}@1", "--json"
 
 
 def test_image_that_has_migrated_is_named_until_the_earlier_one_is_back(shop):

@@ -90,8 +90,8 @@ def _of_update(update: Update, version: Version, at: float) -> Remark:
     return Remark(
         Verdict.MISSING if at - update.at <= _MIGRATION_SECONDS else Verdict.NOTE,
         f"{subject}; {_REPEATS}; the earlier image is {_pinned(update.earlier)}",
-        f"if it has, keep {version.service} stopped until it has the earlier or a corrected image; this puts the "
-        f"earlier folder beside the present one: {file_command(folder, int(update.at))}",
+        f"if the update was the mistake, keep {version.service} stopped until it has the earlier or a corrected image; "
+        f"this puts the earlier folder beside the present one: {file_command(folder, int(update.at))}",
     )
 
 
