@@ -13,6 +13,7 @@ from haop.restore.rows.parts import by_parent
 from haop.restore.rows.tables import ForeignKey, Index
 from haop.restore.tables.move_back_file import literal
 
+_SETS_OFF = "its unique key changes hands, which would set off {}"
 SKIPPED_PARENTS = "<the conflicts of a parent>"  # stands for the name of that table
 
 
@@ -123,6 +124,18 @@ def among_rows(
         for index in _other_indexes(changes):
             if changes.may_set(index.columns):
                 yield from _taken_keys(changes, index)
+
+
+def of_rewritten_rows(changes: Changes, pending: Collection[int]) -> Iterator[str]:
+    """Yield the statements for the rewritten rows whose delete would set off a foreign key's action on live rows.
+
+    They lock every partition of the children, so they should run only if a row is rewritten.
+    """
+    for key in changes.table.children if may_rewrite(changes) else ():
+        if key.has_action and key.child_oid not in pending:
+            live = f"SELECT FROM ONLY {key.child} AS c WHERE {_refers(key, 'l', 'c')}"
+            rows = f"{changes.with_live()} WHERE {changes.is_rewritten} AND EXISTS ({live})"
+            yield _skip(changes, _SETS_OFF.format(key.name), "x.n", rows)
 
 
 def with_skipped_parent(changes: Changes, key: ForeignKey, parents: Sequence[Changes]) -> str:
@@ -260,16 +273,12 @@ def _unwanted_actions(changes: Changes, key: ForeignKey, everything: Mapping[int
 
     The action would delete or change the rows that rightly refer to that key.
     """
-    reason, columns = f"its unique key changes hands, which would set off {key.name}", _parent_columns(key)
-    child, can_rewrite = everything.get(key.child_oid), may_rewrite(changes)
-    if can_rewrite:
-        live = f"SELECT FROM ONLY {key.child} AS c WHERE {_refers(key, 'l', 'c')}"
-        yield _skip(changes, reason, "x.n", f"{changes.with_live()} WHERE {changes.is_rewritten} AND EXISTS ({live})")
+    reason, columns, child = _SETS_OFF.format(key.name), _parent_columns(key), everything.get(key.child_oid)
     if not (child and child.may_set(_child_columns(key))):
         return
     arriving = child.targets(child.sets(_child_columns(key)))
     rows = f"{changes.with_live()} WHERE EXISTS (SELECT FROM ({arriving}) AS c WHERE {_refers(key, 'l', 'c')})"
-    if can_rewrite:
+    if may_rewrite(changes):
         yield _skip(changes, reason, "x.n", f"{rows} AND {changes.is_rewritten}")
     if changes.may_take_away(columns) and {*columns} != {term.left for term in changes.table.key}:
         yield _skip(changes, reason, "x.n", f"{rows} AND {_loses(changes, key)}")

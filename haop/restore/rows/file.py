@@ -156,7 +156,7 @@ def _transaction(undo: Undo, number: int, major: int, frame: Mapping[str, str], 
         first.insert(0, f"SET LOCAL lc_monetary = '{OF_VALUES['lc_monetary']}'")  # such values wait as text
     own_conflicts = [_execute(text) for each in changes for text in conflicts.of_own_rows(each, restarted)]
     own_conflicts += (line for each in changes for line in _skipped_parents(each, earlier, number))
-    further_conflicts = conflicts.among_rows(by_oid, restarted, created, earlier if is_trial else ())
+    pending = earlier.keys() if is_trial else ()
     mark = undo.mark and (undo.mark if is_last else json.dumps({**json.loads(undo.mark), "tables": []}))
     fields = {
         **frame,
@@ -181,7 +181,10 @@ def _transaction(undo: Undo, number: int, major: int, frame: Mapping[str, str], 
         "positions": literal(json.dumps([each._asdict() for each in part.positions])),
         "first": _block(1, map(_execute, first)),
         "own_conflicts": _block(1, own_conflicts),
-        "further_conflicts": _block(2, map(_execute, further_conflicts)),
+        "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, restarted, created, pending))),
+        "of_rewritten_rows": _block(
+            3, (_execute(text) for each in changes for text in conflicts.of_rewritten_rows(each, pending))
+        ),
         "reports": _block(1, (line for each in changes for line in _report(each, number))),
         "doubts": "" if is_trial else _block(2, (line for each in changes for line in _warnings(each, undo))),
         "writes": "" if is_trial else _block(2, [*_writes(changes), *map(_execute, undo.last if is_last else ())]),

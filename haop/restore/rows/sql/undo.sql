@@ -107,6 +107,9 @@ BEGIN
         TRUNCATE {schema}.rewritten;
         known := (SELECT count(*) FROM {schema}.skipped) + (SELECT coalesce(sum(cardinality(places)), 0) FROM {schema}.kept);
 {further_conflicts}
+        IF EXISTS (TABLE {schema}.rewritten) THEN
+{of_rewritten_rows}
+        END IF;
         EXIT WHEN known = (SELECT count(*) FROM {schema}.skipped) + (SELECT coalesce(sum(cardinality(places)), 0) FROM {schema}.kept);
     END LOOP;
     conflicts := (SELECT count(*) FROM {schema}.skipped FULL JOIN {schema}.kept USING (n));
