@@ -1,5 +1,8 @@
 """`haop adopt --use-files` and `--discard-files`: keep or delete a data directory that the owner has replaced."""
 
+from collections.abc import Collection
+from dataclasses import replace
+
 from haop.application import database_service
 from haop.backup import repository
 from haop.backup.config import Archive
@@ -91,9 +94,19 @@ def discard_files(cluster: Cluster, node: str, progress: Progress) -> status.Ass
             return _start(cluster, progress)
         except NoPrimary:  # that node was the primary
             with progress.step("promote a standby"):
-                if failover.execute(cluster, None, ignore_event).node in complete:
-                    OPEN_LOSSES.remove(cluster.project)  # without the primary's disk, the failover cannot know that
+                _promote(cluster, complete)
         return up.up(cluster, progress)
+
+
+def _promote(cluster: Cluster, complete: Collection[str]) -> None:
+    """Promote a standby. Without the primary's disk, the failover cannot know that a `complete` one lacks nothing."""
+    project, node = cluster.project, failover.plan(cluster, None).node
+    if node not in complete:
+        failover.execute(cluster, None, ignore_event)
+        return
+    spec = replace(project.spec, guard=replace(project.spec.guard, skip_ids=False))
+    failover.execute(Cluster.of(replace(project, spec=spec)), node, ignore_event)
+    OPEN_LOSSES.remove(project)
 
 
 class _Outage(outage.Outage):

@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from haop.core.cluster import Cluster
+from haop.core.engines.streaming import ids
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
@@ -173,8 +174,7 @@ def test_the_guard_skips_ids_although_no_standby_confirms(runtime, folder, haop)
 
         wait_until(lambda: clients.entries[-1][2] > 100_000, deadline=90, waiting_for="an id after the skip")
 
-        ids = [entry[2] for entry in clients.entries]
-        assert ids == sorted(set(ids))
+        assert clients.issued_twice() == []
         assert "skip ids" in haop("-C", str(shop.project.root), "events").out
 
 
@@ -232,6 +232,19 @@ def test_a_failed_skip_is_an_error_and_leaves_writes_open(folder, haop):
         assert support.sql(shop, "db2", "SELECT nextval('public.held')", database="shop") == [(100_001,)]
 
 
+def test_ctrl_c_waits_for_the_skip_and_leaves_writes_open(folder, monkeypatch):
+    def interrupted(*_):
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    with shop_in(folder) as shop:
+        lose_orders(shop)
+        monkeypatch.setattr(ids, "_skip_databases", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            shop.replication.failover(None).run(support.NO_PROGRESS, support.ignore_event)
+        assert order(shop, "db2") == 100_001
+
+
 def test_up_completes_the_skip_of_a_killed_failover_and_keeps_the_users_settings(folder, haop, monkeypatch):
     with shop_in(folder) as shop:
         support.sql(shop, "db1", "CREATE SEQUENCE public.wide", database="shop")
@@ -239,7 +252,8 @@ def test_up_completes_the_skip_of_a_killed_failover_and_keeps_the_users_settings
         lost = lose_orders(shop)
         support.sql(shop, "db2", "ALTER SYSTEM SET work_mem = '5MB'")
         with monkeypatch.context() as killed:
-            killed.setattr("haop.core.engines.streaming.ids.skip_ahead", lambda *_: None)
+            killed.setattr(ids, "skip_ahead", lambda *_: None)
+            killed.setattr(ids, "finish", lambda *_: None)
             shop.replication.failover(None).run(support.NO_PROGRESS, support.ignore_event)
         with pytest.raises(psycopg.OperationalError, match="haop is skipping ids"):
             order(shop, "db2")
