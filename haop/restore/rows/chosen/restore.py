@@ -164,7 +164,7 @@ class Planner:
             remarks=[*dict.fromkeys(doubts)],
         )
         mistake = parts[0].mistake
-        if mistake and not (plan.entries or offers) and max(self.search.repairs(), default=0) < mistake.last.lsn:
+        if mistake and not (plan.entries or offers) and self.search.repairs().isdisjoint(commits):
             remarks.refuse_unchanged(context, mistake, doubts)
         return plan
 
