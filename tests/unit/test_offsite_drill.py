@@ -94,10 +94,10 @@ def test_interval_in_minutes_is_refused_because_months_may_be_meant(tmp_path):
 
 
 def test_damage_of_the_chosen_snapshot_is_found_although_a_later_repository_is_whole():
-    damage = Output(1, [{"message_type": "summary", "num_errors": 1}], ["pack 1 does not exist"])
+    damage = Output(1, [{"message_type": "error", "message": "pack 1: does not exist\n"}])
     earlier, newest = Mock(run=Mock(return_value=damage)), Mock(run=Mock(return_value=Output()))
     found = files_worker.read(Mock(newest=newest, holding={"chosen": earlier}.get), "chosen")
-    assert found.damage == "pack 1 does not exist"
+    assert found.damage == "pack 1: does not exist"
 
 
 def test_copy_needs_only_the_tables_that_production_had_throughout():

@@ -298,7 +298,7 @@ def take_uploads(folder, names, *, contents=(), examined_at=0, manifests=None):
         patch.object(snapshot, "_store", store),
         patch.object(snapshot, "remember_objects"),
     ):
-        return snapshot.take(Mock(), replace(job, contents=contents))
+        return snapshot.take(Mock(is_suspect=False), replace(job, contents=contents))
 
 
 def test_folders_and_the_databases_files_do_not_count_as_content(tmp_path):
