@@ -90,7 +90,9 @@ def test_resumed_restore_starts_no_application_on_an_index_that_is_still_broken(
 
 def test_outcome_repeats_a_database_that_the_operator_has_given_up():
     checks, lost = Preflight(Kind.CLUSTER, Person()), "the database 'half' cannot be opened in the restored copy"
-    install.report_remarks(Mock(remarks=[lost], unopened=[lost], choice=Mock(missing=None)), checks, Person())
+    chosen = Mock(missing=None)
+    chosen.backup.parent = None
+    install.report_remarks(Mock(remarks=[lost], unopened=[lost], choice=chosen), checks, Person())
     assert checks.remarks == [Remark(Verdict.NOTE, lost)]
 
 

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Protocol
 
-from haop.core.project import Project, locks, losses
+from haop.core.project import Project, locks, losses, unskipped_ids
 from haop.core.state import mirror
 from haop.core.state.records.failover import Loss
 from haop.core.state.records.operations import SALVAGE, SALVAGE_LOCK
@@ -124,6 +124,8 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                 collected.append((target, meta := _describe(partial / name, node, name)))
                 if meta.lost:
                     losses.add(project, _loss(meta, target))
+                    if not project.spec.hosts:
+                        unskipped_ids.require(project)
                 elif (report := partial / name / "loss.json").exists():  # under Patroni; etcd may have lost its copy
                     losses.add_reported(project, Loss(**json.loads(report.read_bytes())))
                 sync_folder(partial / name)

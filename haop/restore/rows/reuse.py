@@ -87,7 +87,7 @@ def steps_query(tables: Collection[int]) -> str:
 def live_marks(link: BoundedConnection, tables: Collection[int]) -> dict[int, Marks]:
     """Return the marks of live tables. Reading a sequence locks it, so each statement reads only some."""
     ((files,),) = link.execute(files_query(tables).encode())
-    oids, steps = [*tables], {}
+    oids, steps = [*tables], dict[str, object]()
     for first in range(0, len(oids), _TABLES_AT_ONCE):
         ((text,),) = link.execute(steps_query(oids[first : first + _TABLES_AT_ONCE]).encode())
         steps |= json.loads(text)

@@ -198,7 +198,9 @@ def describe(link: BoundedConnection, roots: Collection[int], only: Collection[i
 
 def checksum(tables: Iterable[Table]) -> str:
     """Return the result that `checksum_query` has as long as the definitions of these tables stay the same."""
-    digests = {part.digest for table in tables for part in (table, *table.parents, *table.children)}
+    digests = set[str]()
+    for table in tables:
+        digests |= {table.digest, *(key.digest for key in (*table.parents, *table.children))}
     return hashlib.sha256("".join(sorted(digests)).encode()).hexdigest()
 
 

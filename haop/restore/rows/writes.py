@@ -31,7 +31,8 @@ def count_conflicts(changes: Changes) -> str:
     """
     first = changes.number * ROWS_PER_TABLE
     later_times = [
-        f"CASE WHEN l.{column.name} > x.a{column.number} AND l.{column.name} < now() + '1 day' THEN {place} END"
+        f"CASE WHEN l.{column.name} > x.a{column.number}"
+        f" AND l.{column.name} BETWEEN x.b{column.number} AND now() + '1 day' THEN {place} END"
         for place, column in enumerate(changes.table.stored, 1)
         if column.name in changes.updated and column.stored_as in TIMES
     ]

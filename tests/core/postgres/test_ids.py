@@ -245,6 +245,23 @@ def test_ctrl_c_waits_for_the_skip_and_leaves_writes_open(folder, monkeypatch):
         assert order(shop, "db2") == 100_001
 
 
+def test_node_stays_closed_if_its_promotion_goes_on_after_ctrl_c(folder, haop, monkeypatch):
+    def interrupted(*_):
+        raise KeyboardInterrupt
+
+    with shop_in(folder) as shop:
+        lost = lose_orders(shop)
+        monkeypatch.setattr(type(shop.engine), "_end_recovery", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            shop.replication.failover(None).run(support.NO_PROGRESS, support.ignore_event)
+        monkeypatch.undo()
+        support.sql(shop, "db2", "SELECT pg_promote()")
+        with pytest.raises(psycopg.OperationalError, match="haop is skipping ids"):
+            order(shop, "db2")
+        haop("-C", str(shop.project.root), "up", "--yes")
+        assert order(shop, "db2") > max(lost)
+
+
 def test_up_completes_the_skip_of_a_killed_failover_and_keeps_the_users_settings(folder, haop, monkeypatch):
     with shop_in(folder) as shop:
         support.sql(shop, "db1", "CREATE SEQUENCE public.wide", database="shop")
@@ -259,8 +276,9 @@ def test_up_completes_the_skip_of_a_killed_failover_and_keeps_the_users_settings
             order(shop, "db2")
         assert "ids-not-skipped" in codes(haop, shop)
 
-        haop("-C", str(shop.project.root), "up")
+        haop("-C", str(shop.project.root), "up", "--carry-edits")
 
+        assert "haop is skipping" not in (shop.project.root / "haop.toml").read_text()
         assert order(shop, "db2") > max(lost)
         assert order(shop, "db2") < 200_000
         small = "INSERT INTO public.small DEFAULT VALUES RETURNING id, current_setting('work_mem')"

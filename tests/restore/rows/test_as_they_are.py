@@ -119,6 +119,14 @@ def test_conflicts_are_named_and_a_later_time_is_no_loss(books):
     assert ("3 rows of public.orders (its value is too long for note)" in refusal, "later" in refusal) == (True, False)
 
 
+def test_a_later_time_that_is_still_before_the_right_one_is_a_loss(books):
+    books.write("CREATE TABLE members (id int PRIMARY KEY, paid_until date)")
+    books.write("INSERT INTO members VALUES (1, '2099-01-01')")
+    commit = books.commit("UPDATE members SET paid_until = current_date - 60")
+    books.write("UPDATE members SET paid_until = paid_until + 30")
+    assert "paid_until" in books.haop("undo", commit, "--skip-conflicts", "--yes", code=3)
+
+
 def test_file_ends_as_the_command_does_if_it_cannot_vouch_for_a_row(books):
     books.write("CREATE TABLE stock (id int PRIMARY KEY, count int); INSERT INTO stock VALUES (1, 10), (2, 10)")
     commit = books.commit("UPDATE stock SET count = 9")

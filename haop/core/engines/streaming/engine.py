@@ -51,7 +51,11 @@ class StreamingEngine(Members):
     ) -> str:
         losses.reserve(self.project)
         done = str(converge.converge(self, services, progress, before_clones))
-        return done + discarded_wal.collect_in_step(self.project, self.data, progress)
+        done += discarded_wal.collect_in_step(self.project, self.data, progress)
+        # That WAL may have shown a loss.
+        if unskipped_ids.is_due(self.project) and (primary := self.observe().primary):
+            self.finish_skip(primary.name)
+        return done
 
     def stop(self, node: str) -> None:
         """Shut a node down cleanly. A failing `archive_command` does not block it."""

@@ -16,7 +16,7 @@ from haop.core.engines.streaming.failover import Failover, PromotionPolicy
 from haop.core.engines.streaming.following import restart_as_standby
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.sync_standbys import SyncStandbys
-from haop.core.project import claims, guard_hold, losses
+from haop.core.project import claims, guard_hold, losses, unskipped_ids
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
@@ -125,7 +125,10 @@ class StreamingGuardOperations:
             with members.connected(primary) as connection:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
             recovery.repoint_standbys(members, but=claims.claimed_services(members.project))
-        return discarded_wal.collect(members.project, members.data).removeprefix("; ")
+        kept = discarded_wal.collect(members.project, members.data).removeprefix("; ")
+        if unskipped_ids.is_due(members.project):  # That WAL may have shown a loss.
+            members.finish_skip(primary)
+        return kept
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:
         return self._sync_standbys.reconcile(

@@ -41,11 +41,14 @@ def close_stopped(nodes: Nodes, name: str) -> None:
 
 
 def finish(nodes: Nodes, name: str, connection: BoundedConnection) -> None:
-    """Skip ahead if that is due and the node of this connection is primary, and open the node if it is closed."""
-    is_closed = logins.are_closed(connection)
-    if (is_closed or unskipped_ids.is_due(nodes.project)) and not replication.in_recovery(connection):
+    """Skip ahead if that is due and the node of this connection is primary, and open the node if it is closed.
+
+    A standby stays closed while the skip is due, because an interrupted promotion may still make it primary.
+    """
+    is_closed, is_due = logins.are_closed(connection), unskipped_ids.is_due(nodes.project)
+    if (is_closed or is_due) and not replication.in_recovery(connection):
         skip_ahead(nodes, name)
-    elif is_closed:
+    elif is_closed and not is_due:
         logins.reopen(connection)
 
 
