@@ -12,7 +12,10 @@ TARGET, TODAY = roles.verifier("then"), roles.verifier("now")
 
 def found(of_database, **services):
     config = {name: {"environment": variables} for name, variables in {"db": of_database, **services}.items()}
-    states = {name: {"State": {"Running": name != "stopped"}} for name in services}
+    states = {  # the containers were created in this order
+        name: {"State": {"Running": name != "stopped"}, "Created": f"2026-01-0{day}T00:00:00Z"}
+        for day, name in enumerate(services, 1)
+    }
     return clients.of_config({"services": config}, "db", states, {"shop", "postgres"})
 
 
@@ -31,6 +34,11 @@ def url(password, role="shop", host="db"):
         ("now", {"web": {"DB_HOST": "db", "DB_PASSWORD": "then"}}, "then"),
         ("now", {"web": {"ANY_NAME": "then"}}, "then"),
         ("then", {"stopped": url("then"), "web": url("now")}, "now"),
+        pytest.param("then", {"cron": url("then"), "web": url("now")}, "now", id="a rotation has missed cron"),
+        pytest.param("then", {"web": url("now"), "worker": url("then")}, "now", id="it has missed the worker"),
+        pytest.param("then", {"cron": {"ANY": "then"}, "web": {"ANY": "now"}}, "now", id="missed, in any variable"),
+        pytest.param("then", {"cron": url("then"), "stopped": url("now")}, "now", id="stopped for the restore"),
+        pytest.param("now", {"stopped": url("now"), "web": url("then")}, "then", id="a former password was set"),
         ("now", {}, "now"),
         pytest.param("then", {}, None, id="the image's variable is often outdated"),
         pytest.param("other", {"web": url("third", host="elsewhere")}, None, id="another server"),

@@ -1,7 +1,7 @@
 """Finds the passwords that the application's containers have."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -37,6 +37,7 @@ class Clients:
     values: Sequence[Password] = ()  # of any variable; those of the database's own service come last
     initial: Sequence[Password] = ()  # the image's for a new database, and that of `.env`: both are often outdated
     containers: Mapping[str, Details] = field(default_factory=dict, repr=False)  # without the database's
+    current: Collection[str] = ()  # the application's services, without those that may have stopped long ago
 
 
 def find(cluster: Cluster) -> Clients:
@@ -75,9 +76,12 @@ def of_config(config: Mapping[str, Any], database: str, found: Mapping[str, Deta
     """Return the logins in a Compose configuration. One of `words` is a password only if its variable says so."""
     running = {name for name, details in found.items() if details["State"]["Running"]}
     credentials = [login for login in logins.credentials(config, database) if any(login.passwords)]
-    # A container that has stopped long ago may have a former password.
+    # A container that has stopped long ago may have a former password. A younger one was stopped for the restore.
+    youngest = max((found[login.service]["Created"] for login in credentials if login.service in running), default="")
+    younger = {name for name, details in found.items() if details["Created"] > youngest}
+    current = running | younger if found else config["services"].keys() - {database}
     in_use = {role for login in credentials if login.service in running for role in login.roles}
-    credentials = [login for login in credentials if login.service in running or in_use.isdisjoint(login.roles)]
+    credentials = [login for login in credentials if login.service in current or in_use.isdisjoint(login.roles)]
     values, initial = list[Password](), list[Password]()
     for service in sorted(config["services"], key=lambda name: (name == database, name not in running)):
         variables = logins.variables_of(config, service)
@@ -87,4 +91,4 @@ def of_config(config: Mapping[str, Any], database: str, found: Mapping[str, Deta
                 is_initial = value in of_image and name != "PGPASSWORD"
                 candidates = dict.fromkeys(logins.password_candidates([value]))
                 (initial if is_initial else values).extend(Password(service, candidate) for candidate in candidates)
-    return Clients(credentials=credentials, values=values, initial=initial, containers=found)
+    return Clients(credentials=credentials, values=values, initial=initial, containers=found, current=current)

@@ -26,26 +26,31 @@ class Choice:
 def choose(role: str, target: str, today: str, clients: Clients) -> Choice | None:
     """Return the password that the containers have for a role, given its two verifiers; None if they have none."""
 
-    def first_known(passwords: Iterable[Password]) -> Choice | None:
-        for password in passwords:
+    def best_known(passwords: Iterable[Password]) -> Choice | None:
+        """Prefer a service that can log in today: one that a rotation has missed must not lock it out."""
+        by_service: dict[str, Choice] = {}
+        for password in (password for password in passwords if password.service not in by_service):
             was, is_now = (roles.password_matches(stored, role, password.value) for stored in (target, today))
             if was or is_now:
-                return Choice(password, Age.ALWAYS if was and is_now else Age.TARGET if was else Age.TODAY)
-        return None
+                age = Age.ALWAYS if was and is_now else Age.TARGET if was else Age.TODAY
+                by_service[password.service] = Choice(password, age)
+        current = (choice for service, choice in by_service.items() if service in clients.current)
+        working = (choice for choice in current if choice.age is not Age.TARGET)
+        return next(working, None) or next(iter(by_service.values()), None)
 
     # A login without a role may be of any, but one that names another role says nothing of this one.
     named = [login for login in clients.credentials if role in login.roles]
     logins = (*named, *(login for login in clients.credentials if not login.roles))
-    if known := first_known(Password(login.service, value) for login in logins for value in login.passwords):
+    if known := best_known(Password(login.service, value) for login in logins for value in login.passwords):
         return known
     # Only a login that names this server and this role, and no others, may bring a password that the role never had.
     certain = [login for login in named if login.names_host and login.roles == (role,) and "," not in login.variable]
     if len({login.passwords[0] for login in certain}) == 1:
         return Choice(Password(certain[0].service, certain[0].passwords[0]), Age.NEITHER)
-    if known := first_known(clients.values):
+    if known := best_known(clients.values):
         return known
     # If the owner has changed one of these too, today's password is meant. An unchanged one shows nothing.
-    known = first_known(clients.initial)
+    known = best_known(clients.initial)
     return known if known and known.age is not Age.TARGET else None
 
 
