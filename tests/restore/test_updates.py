@@ -7,6 +7,7 @@ import pytest
 
 from tests.polling import poll
 from tests.restore.access.support import messages
+from tests.restore.machine.machines import URL, lost_stack
 from tests.steps.protect.stack import plain
 
 pytestmark = pytest.mark.timeout(900)
@@ -17,13 +18,17 @@ def build(stack, release):
     return stack.docker("build", "--quiet", "--tag", f"{stack.name}-web", ".").removeprefix("sha256:")[:12]
 
 
+def declare(stack, image):
+    web = {"image": image, "init": True, "entrypoint": ["sleep", "infinity"], "pull_policy": "never"}
+    web |= {"volumes": ["media:/media"], "tmpfs": ["/var/lib/postgresql/data"]}
+    document = {"services": {"db": stack.service, "web": web}, "volumes": {"data": {}, "media": {}}}
+    (stack.folder / "compose.yaml").write_text(json.dumps(document))
+
+
 @pytest.fixture
 def shop():
     with plain() as stack:
-        web = {"image": f"{stack.name}-web", "init": True, "entrypoint": ["sleep", "infinity"], "pull_policy": "never"}
-        web |= {"volumes": ["media:/media"], "tmpfs": ["/var/lib/postgresql/data"]}
-        document = {"services": {"db": stack.service, "web": web}, "volumes": {"data": {}, "media": {}}}
-        (stack.folder / "compose.yaml").write_text(json.dumps(document))
+        declare(stack, f"{stack.name}-web")
         stack.images = [build(stack, 1)]
         stack.up()
         try:
@@ -77,3 +82,40 @@ def test_without_snapshots_the_image_is_named_as_unknown(shop):
     shop.protect()
     outcome = shop.haop(*update_and_migrate(shop), "--yes", code=3)["outcome"]
     assert shop.images[1] in messages(outcome, "unknown")
+
+
+def test_image_that_only_compose_run_has_used_is_named_as_unknown(shop):
+    shop.protect()
+    shop.write()
+    shop.haop("restore-point", "before")
+    shop.write()
+    shop.images.append(build(shop, 2))
+    first, second = shop.images
+    restore = ("restore", "cluster", "--to-name", "before", "--json")
+    assert second in messages(shop.haop(*restore, "--dry-run")["preflight"], "unknown")
+
+    shop.docker("tag", second, f"{shop.name}-web:2")
+    shop.docker("rmi", f"{shop.name}-web")
+    declare(shop, f"{shop.name}-web:2")
+    new, _, earlier = messages(shop.haop(*restore, "--yes", code=3)["outcome"], "unknown").partition("the earlier")
+    assert (second in new, first in earlier) == (True, True)
+
+
+def test_lost_machine_does_not_start_the_image_that_has_migrated():
+    def change(stack):
+        declare(stack, f"{stack.name}-web")
+        stack.images = [build(stack, 1)]
+        stack.up()
+        stack.haop("protect", "db", "--backup-files", "--yes")
+        stack.haop("restore-point", "first")  # it waits for a snapshot
+        update_and_migrate(stack)
+
+    with lost_stack(["protect"], change) as lost, lost.new_folder() as new:
+        try:
+            options = ("--line=original", "--to-name=between", "--production", "--yes", "--json")
+            outcome = new.haop("restore", "machine", URL, *options, code=3)["outcome"]
+            later, _, earlier = messages(outcome, "missing").partition("the earlier image is")
+            assert (new.images[1] in later, new.images[0] in earlier) == (True, True)
+            assert new.docker("compose", "ps", "--all", "--services").split() == ["db"]
+        finally:
+            new.docker("rmi", "--force", *new.images, code=None)

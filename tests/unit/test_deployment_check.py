@@ -1,8 +1,11 @@
 """What a whole restore says about the versions of the application near its target."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from haop.application.containers import settings_digest
+from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest
 from haop.model.application_report import Image
 from haop.restore.checks import deployment
@@ -77,7 +80,10 @@ def test_both_images_of_an_update_near_the_target_are_named(containers, verdicts
         (-20, {}, []),
         (-5 * HOUR, {"has_replaced": True}, []),
         (60, {}, [UNKNOWN]),
-        (-5 * HOUR, {"next_image": image("2")}, [NOTE]),
+        (-5 * HOUR, {"next_image": image("2")}, [UNKNOWN]),
+        (-5 * HOUR, {"next_image": image("2"), "next_image_tagged_at": TARGET - 2 * HOUR}, [UNKNOWN]),
+        (-5 * HOUR, {"next_image": image("2"), "next_image_tagged_at": TARGET + 60}, [UNKNOWN]),
+        (-50 * HOUR, {"next_image": image("2"), "next_image_tagged_at": TARGET - 30 * HOUR}, [NOTE]),
     ],
 )
 def test_without_snapshots_a_recent_container_is_unknown(created, keys, verdicts):
@@ -103,3 +109,24 @@ def test_another_hash_of_compose_alone_is_no_deployment(stored, variables, is_co
     history = Snapshots((-90 * HOUR, "1"), settings={"app": digest(["A=1", "B=2"])} if stored else {})
     found = remarks(history, 60, "1", configuration="b", settings=digest(variables), has_rehashed_mounts=is_compose_5)
     assert [remark.verdict for remark in found] == verdicts
+
+
+@pytest.mark.parametrize(
+    ("containers", "keys", "verdicts"),
+    [
+        pytest.param([(-20, "2")], {"until": TARGET}, [MISSING], id="a time"),
+        pytest.param([(-2, "2")], {"until": TARGET, "is_exact": True}, [MISSING], id="a restore point"),
+        pytest.param([(-20, "2")], {}, [MISSING], id="an LSN"),
+        pytest.param([(-600, "2"), (-20, "2")], {"until": TARGET}, [MISSING], id="created again"),
+        pytest.param([(-5 * HOUR, "2")], {"until": TARGET}, [], id="updated hours before"),
+        pytest.param([(-20, "1")], {"until": TARGET}, [], id="only created again"),
+    ],
+)
+def test_lost_machine_names_the_update_before_its_target(containers, keys, verdicts):
+    history = Snapshots((-90 * HOUR, "1"), *containers)
+    ended = max(history.manifests)
+    chosen = Choice(SimpleNamespace(began=ended - 1, ended=ended), **keys)
+    found = [*deployment.of_machine(chosen, history.at(ended), history, "/srv/new")]
+    assert [remark.verdict for remark in found] == verdicts
+    assert all("shop@sha256:1" in remark.message and "shop@sha256:2" in remark.message for remark in found)
+    assert all("restore file /srv/new" in remark.hint for remark in found)

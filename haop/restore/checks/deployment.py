@@ -45,9 +45,22 @@ def of_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
 
 
 def of_snapshot(chosen: Choice) -> Iterator[Remark]:
-    """Report a lost machine's application that is newer than its database. Else the snapshot's version fits."""
+    """Report a lost machine's application that is newer than its database."""
     if chosen.is_late:
         yield Remark(Verdict.MISSING, "the files and the images are newer than the database")
+
+
+def of_machine(chosen: Choice, manifest: Manifest, history: History, folder: str) -> Iterator[Remark]:
+    """Name the updates shortly before a lost machine's target. Their images are those that come back into `folder`."""
+    if chosen.is_late:
+        return
+    # Only the WAL has the time of an LSN, and the snapshot precedes it. A restore point's own snapshot follows it.
+    at = chosen.snapshot.ended if chosen.until is None else max(chosen.until, chosen.snapshot.began)
+    for service in sorted(manifest.images.keys() - {manifest.database}):
+        created_at = manifest.deployed_at.get(service)
+        version = Version(service=service, image=manifest.images[service], created_at=created_at, folder=folder)
+        if update := versions.last_update(version, history, since=at - _MIGRATION_SECONDS, until=at):
+            yield _of_update(update, version, at, is_time_known=chosen.until is not None)
 
 
 def remarks(present: Sequence[Version], history: History, *, at: float, protected_at: float) -> Iterator[Remark]:
@@ -72,15 +85,25 @@ def remarks(present: Sequence[Version], history: History, *, at: float, protecte
         yield from _of_later(later, history.at(at), at)
     if unexplained:
         yield _of_unknown_version(_deployment(unexplained, "created again", "shortly before"), unexplained)
-    for version in present:
-        if image := version.next_image:  # `docker compose run` may have migrated with it
-            message = f"the next docker compose up gives {version.service} another image, {_pinned(image)}"
-            yield Remark(Verdict.NOTE, f"{message}; {_REPEATS}")
+    yield from (_of_next_image(version.next_image, version, at) for version in present if version.next_image)
 
 
-def _of_update(update: Update, version: Version, at: float) -> Remark:
+def _of_next_image(image: Image, version: Version, at: float) -> Remark:
+    """Return the remark about an image that waits. `docker compose run --rm` may have migrated with it, unseen."""
+    is_old = 0 < version.next_image_tagged_at < at - _NOTED_SECONDS
+    return Remark(
+        Verdict.NOTE if is_old else Verdict.UNKNOWN,
+        f"the next docker compose up gives {version.service} another image, {_pinned(image)}; {_REPEATS}; "
+        f"the earlier image is {_pinned(version.image)}",
+        f"if you have migrated with it, and that was the mistake, give {version.service} the earlier or a corrected "
+        "image before the next docker compose up or run",
+    )
+
+
+def _of_update(update: Update, version: Version, at: float, *, is_time_known: bool = True) -> Remark:
     """Return the remark about an update before the target. It is a danger while the service has that image."""
-    when = f"at {moment(update.at)}, {elapsed_seconds(int(at - update.at))} before the target"
+    distance = elapsed_seconds(int(at - update.at)) + ("" if is_time_known else " or more")
+    when = f"at {moment(update.at)}, {distance} before the target"
     subject = f"{version.service} got the image {_pinned(update.image)} {when}"
     if version.image.id != update.image.id:
         return Remark(Verdict.NOTE, f"{subject}, and has {_pinned(version.image)} now")

@@ -1,18 +1,18 @@
 """Which version of each service of the application runs today, and which ran at an earlier time."""
 
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
 from typing import Protocol
 
-from haop.application import containers, images
+from haop.application import compose_project, containers, images
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, restore
-from haop.backup.files.jobs import SharedContainer
+from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import CONFIGURATION, Manifest
-from haop.backup.files.protocol import Listing
+from haop.backup.files.protocol import Listing, Snapshot
 from haop.backup.files.task import Task, repository_of
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
@@ -20,6 +20,7 @@ from haop.clients.docker.engine import translate_errors
 from haop.clients.docker.images import name_of
 from haop.core.cluster import Cluster
 from haop.core.project.names import ID_KEY
+from haop.errors import HaopError
 from haop.model.application_report import Image
 from haop.restore.compose_service import ComposeService
 from haop.system.progress import Progress
@@ -40,7 +41,8 @@ class Version:
     has_rehashed_mounts: bool = False  # Compose 5 hashes a bind mount differently than its predecessors
     has_replaced: bool = False  # Compose has created the container in place of another one
     image_arrived_at: float = 0  # when the image was built or tagged, as far as Docker tells
-    next_image: Image | None = None  # which the image's name stands for now, if that is another one
+    next_image: Image | None = None  # which the next `docker compose up` takes, if that is another one
+    next_image_tagged_at: float = 0  # 0: Docker does not tell, as after a pull into its classic store
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,9 +71,12 @@ def present(cluster: Cluster, database: ComposeService) -> list[Version]:
         }
         last_known = task.status.read().images if (task := Task.of(cluster)) else {}
         for service in last_known.keys() - found.keys():
-            image = last_known[service]
-            found[service] = Version(service=service, image=image, next_image=_next_image(docker, image))
-    return [found[service] for service in sorted(found) if service != database.name]
+            found[service] = Version(service=service, image=last_known[service])
+        declared = _declared_images(database)
+        return [
+            _with_next_image(docker, found[service], declared.get(service) or found[service].image.name)
+            for service in sorted(found.keys() - {database.name})
+        ]
 
 
 def last_update(version: Version, history: History, *, since: float, until: float) -> Update | None:
@@ -129,6 +134,21 @@ class Snapshots:
         return restore.list_snapshots(self._reader, datetime.fromtimestamp(self._target).astimezone(), self._progress)
 
 
+@dataclass(frozen=True, slots=True)
+class StoredSnapshots:
+    """The manifests of a lost machine's snapshots."""
+
+    repository: FileRepository
+    snapshots: Sequence[Snapshot]
+    progress: Progress
+
+    def at(self, time: float) -> Manifest | None:
+        """Return the manifest of the last snapshot before a time; None if there is none."""
+        if (snapshot := choice.at_time(self.snapshots, time).snapshot).ended > time:
+            return None
+        return restore.read_manifest(self.repository, Listing((), {}), snapshot, self.progress)
+
+
 @contextmanager
 def snapshots(cluster: Cluster, target: float, progress: Progress) -> Iterator[History]:
     """Yield the history of the application, which is empty unless haop backs up its files."""
@@ -155,21 +175,31 @@ def _version(docker: Docker, service: str, details: containers.Details) -> Versi
         settings=containers.settings_digest(details),
         has_rehashed_mounts=has_bind_mount and major.isdecimal() and int(major) >= 5,
         has_replaced=f"{_COMPOSE}.replace" in labels,
-        image_arrived_at=_arrived_at(docker, image) if local else 0,
-        next_image=_next_image(docker, image),
+        image_arrived_at=max(_built_and_tagged_at(docker, image)) if local else 0,
     )
 
 
-def _next_image(docker: Docker, image: Image) -> Image | None:
-    named = images.first_local_image(docker, image.name)
-    return named if named and named.id != image.id else None
+def _declared_images(database: ComposeService) -> dict[str, str | None]:
+    """Return the name of each service's image in the Compose files, which may be on another machine."""
+    with suppress(HaopError, OSError):
+        if database.files:
+            services = compose_project.configuration(database.files)["services"]
+            return {name: service.get("image") for name, service in services.items()}
+    return {}
 
 
-def _arrived_at(docker: Docker, image: Image) -> float:
+def _with_next_image(docker: Docker, version: Version, name: str) -> Version:
+    named = images.first_local_image(docker, name)
+    if not named or named.id == version.image.id:
+        return version
+    return replace(version, next_image=named, next_image_tagged_at=_built_and_tagged_at(docker, named)[1])
+
+
+def _built_and_tagged_at(docker: Docker, image: Image) -> list[float]:
     with translate_errors("examine the image"):
         found = docker.client.inspect_image(image.id)  # type: ignore[no-untyped-call]
     times = (found.get("Created"), (found.get("Metadata") or {}).get("LastTagTime"))
-    return max((_seconds(time) for time in times if time), default=0)
+    return [max(_seconds(time), 0) if time else 0 for time in times]  # an unknown time is in the year 1
 
 
 def _seconds(time: str) -> float:
