@@ -111,6 +111,8 @@ def _plan(
             of_files.require_unused()
     chosen, manifest = (of_files.stored.chosen, of_files.stored.manifest) if of_files else (None, None)
     checks.check_files(chosen, manifest, writes=planned.stand_in if planned else ())
+    if of_files:
+        whole_application.check_updates(of_files, checks, terminal)
     return root, planned, of_files
 
 

@@ -19,16 +19,27 @@ from haop.core.project import private_folder
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
+from haop.restore.checks import deployment
+from haop.restore.checks.versions import StoredSnapshots
 from haop.restore.machine import compose_files, plan, secrets, version
 from haop.restore.machine.files import TO_GET, FileRestore
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
 from haop.restore.nodes import WRITABLE
+from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
+
+
+def check_updates(files: FileRestore, checks: Preflight, operator: Operator) -> None:
+    """Check whether the snapshot's images may repeat a migration that the target precedes."""
+    if not (stored := files.stored).is_latest:
+        history = StoredSnapshots(stored.repository, stored.snapshots, operator)
+        remarks = deployment.of_machine(stored.chosen, stored.manifest, history, files.site.folder)
+        checks.run(Check.DEPLOYMENT, lambda: remarks)
 
 
 def prepare(
