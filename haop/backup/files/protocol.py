@@ -218,6 +218,7 @@ class RestoredFiles:
     found: bool = False  # whether the snapshots have anything for the placements
     kept: list[str] = field(default_factory=list)  # paths of the container that have other content, or additional code
     unfilled: dict[str, str] = field(default_factory=dict)  # why a `Refill` has failed, by its path
+    outdated: list[str] = field(default_factory=list)  # paths for which a `Refill` has displaced a later version
     has_other_name: bool = False
     files: int = 0  # and links, that the snapshots have for the placements
     is_folder: bool = False  # the wanted path of the last placement

@@ -122,6 +122,14 @@ class FileRestore:
             name, reason = stored.manifest.mount_of(refill.path).name, done.unfilled[refill.path]
             command = file_command(name, next(each.ended for each in stored.snapshots if each.id == refill.snapshot))
             differences.append(f"{name} was emptied, and its earlier files were not restored: {reason}; try: {command}")
+        if done.outdated:
+            mounts = ((stored.manifest.mount_of(path), path) for path in done.outdated)
+            paths = [mount.name + path.removeprefix(mount.path) for mount, path in mounts]
+            command = file_command(paths[0], stored.chosen.snapshot.ended)
+            differences.append(
+                "these files are as before their mount was emptied, and the last snapshot has other versions: "
+                f"{abridged_list(paths, len(paths))}; to get one: {command}"
+            )
         return differences
 
     def fit_to_database(self, recovery: Recovery, checks: Preflight, operator: Operator) -> None:

@@ -255,7 +255,8 @@ def test_node_stays_closed_if_its_promotion_goes_on_after_ctrl_c(folder, haop, m
         with pytest.raises(KeyboardInterrupt):
             shop.replication.failover(None).run(support.NO_PROGRESS, support.ignore_event)
         monkeypatch.undo()
-        support.sql(shop, "db2", "SELECT pg_promote()")
+        with shop.connected("db2") as standby:
+            standby.execute("SELECT pg_promote()")
         with pytest.raises(psycopg.OperationalError, match="haop is skipping ids"):
             order(shop, "db2")
         haop("-C", str(shop.project.root), "up", "--yes")

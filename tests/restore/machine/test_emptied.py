@@ -33,10 +33,11 @@ def test_emptied_volume_folder_and_removed_volume_come_back_with_their_later_fil
     with lost_stack(["protect"], change, backup_code=3) as lost, lost.new_folder() as new:
         shutil.rmtree(lost.saved.parent / "outside")
 
-        outcome = new.haop("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")[
-            "outcome"
-        ]
+        restore = ("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")
+        outcome = new.haop(*restore, code=3)["outcome"]
 
+        (displaced,) = outcome["missing"]
+        assert "has other versions: uploads/secret.key; " in displaced["message"]
         notes = [each["message"] for each in outcome["notes"]]
         assert sorted(each.split()[0] for each in notes if "was emptied" in each) == ["./state", "avatars", "uploads"]
         assert "the application runs" in notes

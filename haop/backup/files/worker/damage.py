@@ -6,6 +6,7 @@ few; those for a failure are the store's, and may be any.
 
 import re
 
+from haop.backup.files.protocol import BACKUPS
 from haop.backup.files.worker.restic import FAILED, Restic
 
 _ADVICE = ("The repository ", "restic repair ", "Damaged pack files ", "error for tree ")
@@ -14,7 +15,8 @@ _NOT_INDEXED = re.compile(r"not found in (the )?(index|repository)")
 _UNREADABLE_SNAPSHOT = re.compile(r"failed to load snapshot .*: invalid data returned")
 _WRONG_CONTENT = re.compile(
     r"unexpected file size|invalid data returned|ciphertext verification failed|wrong data returned"
-    r"|^pack \w+ contains \d+ errors(?!.*partial download error)|^tree \w+: (file|dir node|node) |input/output error"
+    r"|^pack \w+ contains \d+ errors(?!.*partial download error)|^tree \w+: (file|dir node|node) "
+    rf"|{BACKUPS}/\S+: input/output error"  # From a store, that error may be one of its network.
 )
 _RECOVERED = "check successful on second attempt"
 

@@ -148,7 +148,8 @@ class _MountRestore:
             for database in (each for each in databases if os.path.lexists(full / each.relative_to(later))):
                 for suffix in SQLITE_JOURNALS if database.is_file() else ():
                     Path(f"{database}{suffix}").unlink(missing_ok=True)
-            merge(later, full, databases)
+            clashes = merge(later, full, databases)
+            result.outdated += [str(refill.path / Path(path).relative_to(full)) for path in clashes]
             shutil.rmtree(later) if is_folder(later) else later.unlink()
         later.parent.mkdir(parents=True, exist_ok=True)
         full.rename(later)

@@ -112,7 +112,7 @@ class Planner:
     def choices(self) -> Choices | None:
         """Return the changes among which the operator must choose; None if haop can take back the last one.
 
-        Bringing a deleted row back overwrites nothing, so a delete needs no choice.
+        Bringing a deleted row back overwrites nothing, so a delete needs no choice unless other matching rows changed.
 
         Raises:
             Refused: no row matches, the condition is wrong, or haop cannot follow the rows.
@@ -120,7 +120,7 @@ class Planner:
         if self._recovery:
             return None
         state, mistake = self._search(self._request.consent).parts[0]
-        if mistake.last.kind is Kind.DELETED or not (changes := edits.find(self.search)):
+        if (mistake.last.kind is Kind.DELETED and not mistake.changed) or not (changes := edits.find(self.search)):
             return None
         return choices.of(Context(state, self._work(state, ()), self._request, self._request.consent), changes)
 
