@@ -71,13 +71,16 @@ def as_service(details: Details) -> dict[str, Any]:
 
 
 def settings_digest(details: Details) -> str:
-    """Return a digest of what a container runs, and on which files. Compose's own hash changes with its version."""
+    """Return a digest of what a container runs, and on which files.
+
+    Compose's own hash changes with its version, and with a rotated password, neither of which is a deployment.
+    """
     config = details["Config"]
     mounts = sorted(
         (mount["Destination"], mount["Source"] if mount["Type"] == "bind" else "") for mount in details["Mounts"]
     )
     content = [
-        sorted(config.get("Env") or ()),
+        sorted((name, logins.without_password(name, value)) for name, value in _environment(details).items()),
         mounts,
         *(config.get(key) or None for key in ("Cmd", "Entrypoint", "User", "WorkingDir")),
     ]

@@ -52,6 +52,20 @@ class Credentials:
     names_host: bool = True  # otherwise the service only depends on the database
 
 
+def without_password(name: str, value: str) -> str:
+    """Return a variable's value without any password for a database.
+
+    >>> without_password("DATABASE_URL", "postgres://app:secret@db/shop"), without_password("DB_PASSWORD", "secret")
+    ('postgres://app:@db/shop', '')
+    """
+    if _PASSWORD_NAME.search(name):
+        return ""
+    for pattern in _EMBEDDED:
+        if match := pattern.search(value):
+            value = value[: match.start(1)] + value[match.end(1) :]
+    return value
+
+
 def check_logins(config: Mapping[str, Any], database: str, verifiers: Mapping[str, str]) -> list[Login]:
     """Return the database logins in the services' configuration, each with whether its password is accepted.
 

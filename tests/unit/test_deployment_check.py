@@ -130,3 +130,11 @@ def test_lost_machine_names_the_update_before_its_target(containers, keys, verdi
     assert [remark.verdict for remark in found] == verdicts
     assert all("shop@sha256:1" in remark.message and "shop@sha256:2" in remark.message for remark in found)
     assert all("restore file /srv/new" in remark.hint for remark in found)
+
+
+def test_a_rotated_password_is_no_other_setting():
+    def digest(password, host="db"):
+        variables = [f"DB_PASSWORD={password}", f"DATABASE_URL=postgres://app:{password}@{host}/shop"]
+        return settings_digest({"Config": {"Env": variables}, "Mounts": []})
+
+    assert digest("first") == digest("second") != digest("second", host="other")
