@@ -1,5 +1,5 @@
-# --- Restores from a stored chain of incremental backups. PostgreSQL's incremental backups can miss changed pages, so haop takes
-# none, and combines a chain only if the WAL after its full backup is gone. These lines go to standard error:
+# --- Restores from a stored chain of incremental backups. PostgreSQL's incremental backups can miss changed pages, so none
+# is taken, and a chain is combined only if the WAL after its full backup is gone. These lines go to standard error:
 #
 #   uncombinable ID             that backup cannot be used with its parents
 #   mismatch DATABASE TABLE     the table differs from one of its indexes; the words are as `list_problems` prints them

@@ -384,7 +384,7 @@ primary() {
     list_problems
     if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older release passes no SQL
     describe_data
-    if [ "${4:-}" ]; then access "$4" || true; fi  # haop reports that the line is missing
+    if [ "${4:-}" ]; then access "$4" || true; fi  # The caller reports a missing line.
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
         maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'
         return

@@ -4,7 +4,7 @@
 fence_test() { echo "(pg_stat_file('FENCED.txt', true)).size IS NOT NULL"; }
 
 # Prints an SQL expression for three words: the role, then a primary's timeline in hexadecimal and its LSN, else 0 0.
-# The roles are "fenced", "closed" while haop skips ids ahead, "primary", "standby" while it receives WAL, and else "alone".
+# The roles are "fenced", "closed" while ids are skipped ahead, "primary", "standby" while it receives WAL, and else "alone".
 role_expression() {  # an expression with the result of fence_test
     echo "CASE WHEN $1 THEN 'fenced 0 0'
 WHEN current_setting('haop.logins_closed', true) <> '' THEN 'closed 0 0'

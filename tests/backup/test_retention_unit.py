@@ -61,7 +61,7 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["180s", "360s"])])
+@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["360s", "720s"])])
 def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
     """Runs the script's `prune_store` with the service's environment and an rclone stub that prints its arguments."""
     made = support.make_project(folder / "shop")

@@ -52,7 +52,7 @@ SPEC_KEYS = {
 PAGES = {"read_page", "write_page", "health_page"}
 OFFSITE = {"host_key", "store", "endpoint", "region", "limit", "include_configuration", "drill_every"}
 BACKUP = {"accept_same_disk", "repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
-BACKUP |= {"adaptive", "keep_weekly", "keep_monthly", "files", "files_every", "exclude"}
+BACKUP |= {"keep_weekly", "keep_monthly", "files", "files_every", "exclude"}
 RUNTIME_KEYS = {
     "local": {
         "local": {"user", "bindir", "log_size", "log_files"},

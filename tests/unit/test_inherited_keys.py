@@ -205,12 +205,15 @@ def is_named(key, lines):
 
 
 def test_table_has_every_public_key():
-    """Arrays of tables are compared whole; web.image excludes web.build; no cluster has [container]."""
+    """Arrays of tables are compared whole; web.image excludes web.build; no cluster has [container].
+
+    backup.adaptive has no effect.
+    """
     listed = [f"{row[0]}." for row in KEYS]
     public = {key.partition(" = ")[0].partition("[]")[0] for key in golden.read("configuration")}
     missing = {key for key in public if not any(each.startswith(f"{key}.") for each in listed)}
     of_container = {"container", "container.name", "container.project", "container.service"}
-    assert missing == {"databases", "hosts", "nodes", "roles", "web.image", *of_container}
+    assert missing == {"backup.adaptive", "databases", "hosts", "nodes", "roles", "web.image", *of_container}
 
 
 @pytest.mark.parametrize("command", BOTH)

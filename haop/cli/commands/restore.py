@@ -248,8 +248,8 @@ def rows(
 ) -> None:
     """Bring deleted or overwritten rows back, with their dependent rows.
 
-    Without a target, haop finds their change or delete. Of several changes, a terminal asks which one was the mistake,
-    and a script needs a target. Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+    Without a target, haop finds their change or delete; several are listed.
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 
     \b
     Examples:

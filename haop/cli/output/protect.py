@@ -18,7 +18,7 @@ from haop.steps.protect import setup
 from haop.steps.protect.plan import Plan
 
 _PLAN_SCHEMA = "haop.protect/1"
-_PURPOSES = {"wal_keep_size": "the WAL that is kept while haop is down"}
+_PURPOSES = {"wal_keep_size": "the WAL that is kept while the backup service is down"}
 
 
 def plan(planned: Plan, protection: Protection, space: Estimate, *, is_last: bool) -> Result:

@@ -13,7 +13,7 @@ from haop.clients.postgres.connection import BoundedConnection
 from haop.system.waiting import wait_until
 
 _MARKER = "haop.logins_closed"  # templates/common/role.sh reads it
-_REASON = "haop is skipping ids"  # A client reads it as the name of the library.
+_REASON = "haop: ids are being skipped"  # A client reads it as the name of the library.
 _FILE = "postgresql.auto.conf"
 # It runs in the data directory, also in that of a stopped node.
 CLOSE_SCRIPT = f"""

@@ -120,10 +120,11 @@ def _run_steps(
         try:
             applied = apply.run(cluster, database, undo, transaction, undo.schema, say=say)
         except HaopError as error:
-            if not number or file.progress_made(undo, number) in error.message:
+            if not number:
                 raise
-            reason = error.message.removesuffix(", so nothing was changed")
-            raise HaopError(f"{reason}, so {file.progress_made(undo, number)}", hint=error.hint) from error
+            consequence = f", so {file.progress_made(undo, number)}"
+            reason = error.message.removesuffix(", so nothing was changed").removesuffix(consequence)
+            raise HaopError(reason + consequence, hint=error.hint) from error
         if file.marker(undo, number) not in applied.tables:
             return applied, number
         notices += applied.notices

@@ -299,7 +299,7 @@ def application_database(
     if name in databases:
         return Remark(
             code="database-name",
-            message=f"the name of database {name} has characters other than haop can use there: {rule}",
+            message=f"the name of database {name} has characters that a cluster does not allow: {rule}",
             hint="name another one for haop psql and drills, as all are replicated: --database",
         )
     if requested is not None:

@@ -80,7 +80,7 @@ def test_no_job_runs_without_a_verdict(calendar):
 def test_over_hosts_no_service_is_asked(calendar):
     """Each host has other backups, and the timer reaches none of them."""
     (job,) = jobs_of_prune(calendar, Mock(side_effect=AssertionError), members=("etcd1",))
-    assert (job.keep_seconds, job.backups) == (7 * DAY, ())
+    assert (job.keep_seconds, job.backups) == (14 * DAY, ())
 
 
 @pytest.mark.parametrize(

@@ -257,7 +257,7 @@ def test_node_stays_closed_if_its_promotion_goes_on_after_ctrl_c(folder, haop, m
         monkeypatch.undo()
         with shop.connected("db2") as standby:
             standby.execute("SELECT pg_promote()")
-        with pytest.raises(psycopg.OperationalError, match="haop is skipping ids"):
+        with pytest.raises(psycopg.OperationalError, match="haop: ids are being skipped"):
             order(shop, "db2")
         haop("-C", str(shop.project.root), "up", "--yes")
         assert order(shop, "db2") > max(lost)
@@ -273,13 +273,13 @@ def test_up_completes_the_skip_of_a_killed_failover_and_keeps_the_users_settings
             killed.setattr(ids, "skip_ahead", lambda *_: None)
             killed.setattr(ids, "finish", lambda *_: None)
             shop.replication.failover(None).run(support.NO_PROGRESS, support.ignore_event)
-        with pytest.raises(psycopg.OperationalError, match="haop is skipping ids"):
+        with pytest.raises(psycopg.OperationalError, match="haop: ids are being skipped"):
             order(shop, "db2")
         assert "ids-not-skipped" in codes(haop, shop)
 
         haop("-C", str(shop.project.root), "up", "--carry-edits")
 
-        assert "haop is skipping" not in (shop.project.root / "haop.toml").read_text()
+        assert "being skipped" not in (shop.project.root / "haop.toml").read_text()
         assert order(shop, "db2") > max(lost)
         assert order(shop, "db2") < 200_000
         small = "INSERT INTO public.small DEFAULT VALUES RETURNING id, current_setting('work_mem')"

@@ -5,5 +5,5 @@ FROM pg_file_settings
 WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf'
     AND name !~ '^(primary_|recovery_|haop[.]|(restore_command|synchronous_standby_names|synchronized_standby_slots)$)'
     AND 'haop.before_' || name NOT IN (SELECT name FROM pg_file_settings WHERE name IS NOT NULL)  -- until a promotion ends
-    AND setting <> 'haop is skipping ids'  -- see haop/clients/postgres/logins.py
+    AND setting <> 'haop: ids are being skipped'  -- see haop/clients/postgres/logins.py
 ORDER BY seqno

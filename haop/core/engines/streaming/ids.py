@@ -21,7 +21,7 @@ from haop.model.service import Job
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated
 
-_LOCK = "hashtext('haop skips ids')"
+_LOCK = "hashtext('haop.skip_ids')"
 _SKIP_SECONDS = 120.0  # Clients wait at most this long.
 _ANSWER_SECONDS = _SKIP_SECONDS + 5
 _NOT_CLOSED = "clients may write before the ids are skipped ahead"
