@@ -181,7 +181,7 @@ def _version(docker: Docker, service: str, details: containers.Details) -> Versi
 
 def _declared_images(database: ComposeService) -> dict[str, str | None]:
     """Return the name of each service's image in the Compose files, which may be on another machine."""
-    with suppress(HaopError, OSError):
+    with suppress(HaopError, OSError):  # The containers then tell the images.
         if database.files:
             services = compose_project.configuration(database.files)["services"]
             return {name: service.get("image") for name, service in services.items()}

@@ -220,7 +220,7 @@ def read(repositories: Repositories, snapshot: str) -> Read:
     """Read and verify all data of the repository with that snapshot, and keep none. A later one may still be empty."""
     # Without a lock, a snapshot or a prune at the same time can look like damage, or like a failure.
     restic, job, is_suspect = repositories.holding(snapshot), Check(reads_all=True), True
-    with suppress(HaopError):
+    with suppress(HaopError):  # The second check reports a failure that lasts.
         is_suspect = bool(maintenance.find_damage(restic, job))
     if is_suspect and (damage := maintenance.find_damage(restic, job)):
         return Read(damage, 0)

@@ -11,9 +11,10 @@ from haop.backup import repository
 from haop.backup.repository import parse_lineages
 from haop.backup.service import OffsiteStore
 from haop.core.cluster import Cluster
-from haop.core.operations import up
+from haop.core.operations import post_restore, up
 from haop.core.project import env_file, load, load_folder, toml_text
 from haop.errors import HaopError
+from haop.restore.machine import command
 from tests import support
 from tests.backup.offsite import sync_offsite
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
@@ -127,3 +128,21 @@ def test_store_without_a_configuration_gives_a_new_cluster_for_its_largest_datab
         assert (cluster.project.spec.database, cluster.project.spec.owner) == ("pages", "wiki")
         assert support.sql(cluster, "db1", "SELECT count(*) FROM page", database="pages") == [(100000,)]
         assert settings(cluster) == ("123", "4MB")
+
+
+@pytest.mark.parametrize(("module", "name"), [(post_restore, "complete"), (command, "Restored")])
+def test_restore_goes_on_after_its_database_has_started(restore, folder, monkeypatch, module, name):
+    def interrupted(*_):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(module, name, interrupted)
+        first = restore(URL, "--yes")
+
+    with cleaned_up(folder / "new") as cluster:
+        assert first.code == 130, first
+        write(cluster, 11, 11)
+        second = restore(URL, "--yes")
+        assert (second.code, rows(cluster)) == (0, {*range(1, 12)}), second
+        third = restore(URL, "--yes")
+        assert (third.code, "has an earlier restore" in third.err) == (2, True), third

@@ -12,7 +12,7 @@ import pytest
 
 from tests.backup.recipes import Operator
 from tests.backup.support import take_backup
-from tests.restore.rows.test_chosen import FEEDS, OF_FEEDS, PAUSE, follow, in_turn, restore
+from tests.restore.rows.feeds import FEEDS, OF_FEEDS, PAUSE, follow, in_turn, restore
 from tests.tiers.versions import NEWEST
 
 pytestmark = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")

@@ -1,6 +1,5 @@
 """`haop restore rows` and `haop backup changes --where`. The expected rows are read before each mistake."""
 
-import json
 import re
 import shlex
 import threading
@@ -16,28 +15,13 @@ from haop.restore.rows.chosen import mistakes
 from haop.restore.rows.chosen.restore import planning
 from tests.backup.recipes import Operator
 from tests.backup.support import take_backup
+from tests.restore.rows.feeds import FEEDS, OF_FEEDS, PAUSE, follow, in_turn, restore
 from tests.support import Quiet
 from tests.tiers.versions import NEWEST, OLDEST
 
 # Each version of pg_waldump has its own format, so both get inserts, updates and deletes. A case runs on one of them.
 oldest = pytest.mark.parametrize("shared", [OLDEST], ids="pg{}".format, indirect=True)
 newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True)
-PAUSE = 2.5  # longer than a pause within a run of deletes
-FEEDS = """
-    CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE NOT NULL);
-    CREATE TABLE tokens (id serial PRIMARY KEY, owner int NOT NULL REFERENCES users ON DELETE CASCADE);
-    CREATE TABLE feeds (id serial PRIMARY KEY, owner int NOT NULL REFERENCES users ON DELETE CASCADE, title text);
-    CREATE TABLE entries (id serial PRIMARY KEY, feed int NOT NULL REFERENCES feeds ON DELETE CASCADE, body text);
-    CREATE TABLE enclosures (entry int NOT NULL REFERENCES entries ON DELETE CASCADE,
-        url text NOT NULL, UNIQUE (entry, url));
-    CREATE TABLE shares (id serial PRIMARY KEY, entry int REFERENCES entries ON DELETE SET NULL, note text);
-    INSERT INTO users (name) VALUES ('ana'), ('ben');
-    INSERT INTO tokens (owner) VALUES (1), (1), (2);
-    INSERT INTO feeds (owner, title) VALUES (1, 'news'), (2, 'sport');
-    INSERT INTO entries (feed, body) SELECT 1 + n % 2, E'line\\t\\\\N\\n' || n FROM generate_series(1, 20) AS n;
-    INSERT INTO enclosures SELECT id, 'a.mp3' FROM entries;
-    INSERT INTO shares (entry) VALUES (2), (3)"""
-OF_FEEDS = ("users", "tokens", "feeds", "entries", "enclosures", "shares")
 RENTALS = """
     CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
         AS 'BEGIN NEW.last_update = clock_timestamp(); RETURN NEW; END';
@@ -55,25 +39,6 @@ RENTALS = """
     INSERT INTO rental SELECT n, 1 + n % 9 FROM generate_series(1, 90) AS n;
     INSERT INTO payment SELECT id, id % 2, customer, id FROM rental"""
 OF_RENTALS = ("address", "customer", "rental", "payment")
-
-
-def restore(database, table, condition, *options, code=0):
-    """Run the command, and return its screen on one line."""
-    where = ["--where", condition] if condition else []
-    printed = database.haop("restore", "rows", table, *where, *options, "-d", database.name, "--yes", code=code)
-    return " ".join(printed.split())
-
-
-def follow(database, *words, code):
-    """Run a command, and then its next step, which must succeed."""
-    printed = database.haop(*words, "--yes", "--json", code=code)
-    step = json.loads(printed[printed.index("{\n") :])["outcome"]["next_step"]
-    return database.haop(*shlex.split(step.partition(": haop ")[2]), "--yes")
-
-
-def in_turn(database, *statements):
-    """Commit each statement on its own, without pauses."""
-    database.write("; ".join(f"BEGIN; {each}; COMMIT" for each in statements))
 
 
 def now(database):

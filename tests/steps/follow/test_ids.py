@@ -2,7 +2,7 @@
 
 from tests import support
 from tests.core.compose import stacks
-from tests.core.postgres.test_ids import ORDERS, address, ledger, order
+from tests.core.postgres.orders import ORDERS, address, ledger, order
 from tests.steps.follow.pair import pair_in
 
 

@@ -9,7 +9,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests import disks
 from tests.steps.protect.stack import DATA, plain, protected
-from tests.steps.protect.test_unsteady_machine import signal_receiver
+from tests.steps.protect.wal_receiver import signal_receiver
 
 pytestmark = pytest.mark.timeout(600)
 _SMALL_WAL = ["postgres", "-cmax_wal_size=32MB", "-cmin_wal_size=32MB", "-cwal_keep_size=32MB"]

@@ -12,14 +12,12 @@ from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
 from tests.monitoring.receiver import Receiver
 from tests.steps.protect.stack import protected
+from tests.steps.protect.wal_receiver import signal_receiver
 
 pytestmark = pytest.mark.timeout(600)
 _IMAGE = "haop-test-shifted-clock"
 _MEMORY = "/dev/shm"  # noqa: S108 - in a container
 _SETTINGS = ["max_wal_size=32MB", "min_wal_size=32MB", "wal_keep_size=32MB", "track_commit_timestamp=on"]
-_SIGNAL_RECEIVER = (
-    'for each in /proc/[0-9]*; do if grep -qsx pg_receivewal "$each/comm"; then kill -{} "${{each#/proc/}}"; fi; done'
-)
 
 
 @pytest.fixture(scope="module")
@@ -39,11 +37,6 @@ def shop(receiver):
             file.write(f"NOTIFY_URLS={receiver.url}\n")
         stack.haop("up", "--yes")
         yield stack
-
-
-def signal_receiver(shop, name):
-    """A stopped pg_receivewal is one that waits for its disk."""
-    shop.docker("exec", "-upostgres", shop.backup, "sh", "-c", _SIGNAL_RECEIVER.format(name))
 
 
 def restored_orders(shop, *target):
