@@ -134,7 +134,9 @@ def _consented(planner: Planner, request: RowsRequest, terminal: Terminal) -> Pl
         )
         if not (offer := next(open_offers, None)):
             break
-        if terminal.allows(f"Note: {one_line(offer.remark.message)}.\nBring them back, too?"):
+        # The answer holds for each run of deletes.
+        notes = (f"Note: {one_line(each.remark.message)}.\n" for each in plan.offers if each.consent == offer.consent)
+        if terminal.allows("".join(notes) + "Bring them back, too?"):
             consent = replace(consent, **{offer.consent: True})
             plan = planner.plan(consent)
         else:

@@ -134,6 +134,64 @@ def test_a_counter_that_fell_in_a_neighbouring_commit_is_offered(shop, reference
     assert shop.rows("forums", "posts") == expected
 
 
+PAGES = """
+    CREATE TABLE pages (id int PRIMARY KEY, children int, alias int REFERENCES pages);
+    CREATE TABLE revisions (id int PRIMARY KEY, page int REFERENCES pages ON DELETE CASCADE);
+    INSERT INTO pages VALUES (1, 4), (2, 0), (3, 0), (4, 0), (5, 0); INSERT INTO revisions SELECT id, id FROM pages"""
+LOWER = "UPDATE pages SET children = children - 1 WHERE id = 1"
+
+
+@pytest.mark.parametrize("separator", ["; COMMIT; BEGIN; ", "; "], ids=["before", "within"])
+def test_a_counter_in_the_table_of_the_deleted_row_is_offered(shop, separator):
+    shop.write(PAGES)
+    take_backup(shop.cluster)
+    expected = shop.rows("pages", "revisions")
+    in_turn(shop, f"{LOWER}{separator}DELETE FROM pages WHERE id = 2")
+    follow(shop, "restore", "rows", "pages", "--where", "id = 2", code=3)
+    assert shop.rows("pages", "revisions") == expected
+
+
+def test_a_terminal_offers_the_counter_of_each_run_of_deletes(shop):
+    shop.write(PAGES)
+    take_backup(shop.cluster)
+    expected = shop.rows("pages", "revisions")
+    for page in range(2, 6):
+        time.sleep(PAUSE)
+        in_turn(shop, LOWER, f"DELETE FROM pages WHERE id = {page}")
+    screen = Operator(shop.cluster).type("restore", "rows", "pages", "--where", "id > 1", answer="y\ny")
+    assert shop.rows("pages", "revisions") == expected
+    assert screen.partition("Bring them back, too?")[0].count("such as counters") == 4
+
+
+def test_a_counter_in_a_row_that_a_later_run_has_deleted_is_reported(shop):
+    shop.write(PAGES)
+    take_backup(shop.cluster)
+    in_turn(shop, LOWER, "DELETE FROM pages WHERE id = 2")
+    time.sleep(PAUSE)
+    shop.write("DELETE FROM pages WHERE id = 1")
+    assert "children keep their values" in restore(shop, "pages", "id < 3", "--with-nearby-deletes", code=3)
+
+
+def test_ordinary_traffic_in_the_table_of_the_deleted_row_is_no_counter(shop):
+    shop.write(PAGES)
+    take_backup(shop.cluster)
+    shop.write("DELETE FROM pages WHERE id = 2")
+    for _ in range(14):
+        in_turn(shop, "INSERT INTO pages VALUES (9)", LOWER, "DELETE FROM pages WHERE id = 9")
+        time.sleep(0.5)
+    assert "such as counters" not in restore(shop, "pages", "id = 2")
+
+
+@pytest.mark.parametrize(("later", "is_lost"), [("phone", False), ("street", True)])
+def test_only_later_work_in_the_named_column_gets_a_warning(shop, later, is_lost):
+    shop.write(PEOPLE)
+    wrong = shop.commit("UPDATE people SET street = 'wrong' WHERE id = 1")
+    shop.write(f"UPDATE people SET {later} = 'new' WHERE id = 1")
+    screen = restore(shop, "people", "id = 1", "--column", "street", "--before", wrong)
+    assert ("may be later work" in screen, "give --column" in screen) == (is_lost, False)
+    assert shop.sql("SELECT street FROM public.people WHERE id = 1") == [("street 1",)]
+
+
 def test_the_plan_shows_no_whole_token(shop):
     secrets = "9f86d081884c7d659a2feaa0c55ad015", "hunter2", "ghp_16C7e42F292c6912E7710c838347"
     shop.write("CREATE TABLE logins (id int PRIMARY KEY, access_token text, password text, link text, name text)")

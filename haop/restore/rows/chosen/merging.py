@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from haop.restore.rows.chosen import primary
-from haop.restore.rows.chosen.selection import Entry, Selection
+from haop.restore.rows.chosen.selection import Doubt, Entry, Selection
 from haop.restore.rows.chosen.state import State
 
 
@@ -23,12 +23,18 @@ def merge(parts: Sequence[tuple[State, Selection]]) -> None:
     A row that returns is as the later run has found it. A value that both runs have changed goes back to before both.
     """
     holders = {}
-    for _, selection in parts:
+    for state, selection in parts:
+        further = {*state.further}
         for row, entry in [*selection.entries.items()]:
             if entry.pair.identity not in holders:
                 holders[entry.pair.identity] = selection.entries, row
                 continue
             entries, later = holders[entry.pair.identity]
+            # A nearby commit of the earlier run has changed a row that the later one has deleted.
+            returning = replace(entry.pair, live=entries[later].pair.old)
+            if row in further and not entries[later].after and (places := returning.differences()):
+                selection.doubts[Doubt.WRITTEN_SINCE].append(entry.pair)
+                selection.staying |= {entry.pair.shape.then.columns[at].name for at in places}
             entries[later] = _before_both(selection.entries.pop(row), entries[later])
     for state, selection in parts:
         for group in selection.parents, selection.others:

@@ -47,8 +47,7 @@ def find(state: State, own: Collection[Write]) -> Nearby:
     ]
     commits, routine = {each.lsn for each in unrelated if each.lsn in lsns}, set[int]()
     if deletes:
-        seconds = {(each.file, int(each.time.timestamp())) for each in losses if each.time > last + runs.PAUSE}
-        busy = {file for file, count in Counter(file for file, _ in seconds).items() if count >= _ROUTINE_SECONDS}
+        busy = _busy(each for each in losses if each.time > last + runs.PAUSE)
         loose = [each for each in unrelated if not (has_keys and tables[each.file].has_parents)]
         deleting = {each.lsn for each in deletes}
         anchors = {each for each in losses if each.lsn in deleting}
@@ -58,7 +57,7 @@ def find(state: State, own: Collection[Write]) -> Nearby:
         near = (each for each in loose if first - runs.PAUSE <= each.time <= last + runs.PAUSE)
         routine = {each.file for each in near if each.lsn not in commits}
     updates = [*_other_updates(state, {each.lsn for each in deletes})]
-    updates += _neighbouring_updates(state, deletes, totals)
+    updates += _neighbouring_updates(state, own, totals)
     commits |= {each.lsn for each in updates}
     counts = {kind: Counter[str]() for kind in Kind}
     for each in (each for each in totals if each.lsn in commits):
@@ -71,21 +70,26 @@ def find(state: State, own: Collection[Write]) -> Nearby:
 
 
 def _other_updates(state: State, commits: Collection[int]) -> Iterable[Write]:
-    """Return the first update by these commits of each row that neither matches nor is in a dependent table."""
-    files, matches = state.files(lambda table: not table.is_dependent), {*state.matches}
+    """Return the first update by these commits of each row that neither matches nor is in a dependent table.
+
+    If the rows' own table is a dependent one, its rows count unless they refer to a row that is gone.
+    """
+    files = state.files(lambda table: not table.is_dependent or (table.is_chosen and _may_count(table)))
+    known = {*state.matches, *(row for row in state.parents if state.tables[row.file].is_dependent)}
     found: dict[Version, Write] = {}
     for write in state.journal.writes([Kind.UPDATED], files, min(commits, default=END), max(commits, default=0)):
-        if write.lsn in commits and (row := state.journal.origin(write, state.position)) and row not in matches:
+        if write.lsn in commits and (row := state.journal.origin(write, state.position)) and row not in known:
             found[row] = write
     return found.values()
 
 
-def _neighbouring_updates(state: State, deletes: Collection[Write], totals: Collection[Total]) -> list[Write]:
+def _neighbouring_updates(state: State, own: Collection[Write], totals: Collection[Total]) -> list[Write]:
     """Return the updates that may have lowered a counter of the deleted rows in a commit of its own.
 
-    A counter is in a parent of those rows. Without foreign keys, it may be in any other table that is not busy.
+    A counter is in a parent of those rows. In a table that is not busy, it may be in any row that remains: in the rows'
+    own table, as in a tree of paths, and without foreign keys in every other one.
     """
-    if not deletes:
+    if not (deletes := [write for write in own if write.kind is Kind.DELETED]):
         return []
     journal, commits = state.journal, {write.lsn for write in deletes}
     first, last = min(deletes).time - runs.PAUSE, max(deletes).time + runs.PAUSE
@@ -103,19 +107,45 @@ def _neighbouring_updates(state: State, deletes: Collection[Write], totals: Coll
         writes = [*takewhile(lambda write: write.time >= first, past), *state.fate(parent).writes]
         if commits.isdisjoint(write.lsn for write in writes):  # else the deletes have counted by themselves
             found += (write for write in writes if first <= write.time <= last and write.lsn not in repairs)
-    if state.files(lambda table: table.is_related and not table.is_chosen):
-        return found
-    seconds = {
-        (total.file, int(total.time.timestamp()))
+    chosen = state.files(lambda table: table.is_chosen)
+    has_keys = state.files(lambda table: table.is_related) - chosen
+    inserting = {total.lsn for total in totals if total.kind is Kind.INSERTED}
+    # A tree raises its counters with each insert, so such commits do not make the rows' own table busy.
+    around = (
+        total
         for total in totals
-        if total.kind is Kind.UPDATED and not first <= total.time <= last
-    }
-    busy = {file for file, count in Counter(file for file, _ in seconds).items() if count >= _ROUTINE_SECONDS}
-    files = counting - busy - state.files(lambda table: table.is_chosen)
-    near = {total.lsn for total in totals if first <= total.time <= last} - commits - repairs
-    near -= {total.lsn for total in totals if total.kind is Kind.INSERTED}
-    writes_near = journal.writes([Kind.UPDATED], files, min(near, default=END), max(near, default=0))
-    return [*found, *(write for write in writes_near if write.lsn in near)]
+        if not first <= total.time <= last and not (total.file in chosen and total.lsn in inserting)
+    )
+    files = (counting & chosen if has_keys else counting) - _busy_with_updates([*around], chosen)
+    near = {total.lsn for total in totals if first <= total.time <= last} - commits - repairs - inserting
+    own_commits = {write.lsn for write in own}
+    for write in journal.writes([Kind.UPDATED], files, min(near, default=END), max(near, default=0)):
+        if write.lsn not in near:
+            continue
+        end = journal.fate(write.old, write.lsn - 1).deletion
+        if write.old.file not in chosen or not (write.lsn in own_commits or (end and end.time <= last)):
+            found.append(write)
+    return [*dict.fromkeys(found)]
+
+
+def _busy_with_updates(totals: Collection[Total], chosen: Collection[int]) -> set[int]:
+    """Return the files that are updated anyway.
+
+    An update beside another delete in the `chosen` files may be a counter, too, unless such deletes never pause.
+    """
+    deletes = {_second(total) for total in totals if total.kind is Kind.DELETED and total.file in chosen}
+    is_queue = any(deletes.issuperset(range(second, second + _ROUTINE_SECONDS)) for second in deletes)
+    beside = set() if is_queue else {second + step for second in deletes for step in (-1, 0, 1)}
+    return _busy(total for total in totals if total.kind is Kind.UPDATED and _second(total) not in beside)
+
+
+def _busy(totals: Iterable[Total]) -> set[int]:
+    seconds = {(total.file, _second(total)) for total in totals}
+    return {file for file, count in Counter(file for file, _ in seconds).items() if count >= _ROUTINE_SECONDS}
+
+
+def _second(total: Total) -> int:
+    return int(total.time.timestamp())
 
 
 def _may_count(table: EarlierTable) -> bool:

@@ -146,8 +146,8 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Seque
             Doubt.LATER_WORK: (
                 Verdict.NOTE if state.question.columns else Verdict.UNKNOWN,
                 "the restore takes back several commits, of which some may be later work, in these rows",
-                "to keep that work, give --column, or undo only one commit; values that this restore overwrites stay in"
-                " its schema; " + history,
+                f"to keep that work, {'' if state.question.columns else 'give --column, or '}undo only one commit;"
+                " values that this restore overwrites stay in its schema; " + history,
             ),
         }[doubt]
         yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)

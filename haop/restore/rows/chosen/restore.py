@@ -228,7 +228,7 @@ class Planner:
         if consent.nearby_deletes and found.commits:
             state = self._with_nearby(state, found)
             if mistake and not is_alone:
-                state = state.only(mistake.rows)
+                state = state.only(mistake.rows, found.commits)
             left = replace(found, commits=[lsn for lsn in found.commits if lsn <= state.position])
         return Part(state=state, mistake=mistake, own=own, nearby=found, left=left)
 

@@ -52,7 +52,7 @@ def select(
     selector = _Selector(state, pairs, consent)
     matches = {*state.matches}
     gone = [row for row in state.matches if selector.add_match(row)]
-    selector.add_later_work(gone)
+    selector.add_later_work(gone, steps)
     for row in state.further:
         selector.add_further(row, nearby, steps.get(row))
     for row in gone:
@@ -104,13 +104,20 @@ class _Selector:
         elif not (columns or kept) and pair.commits == len(fate.writes) > 1 and not fate.deletion:
             doubts[Doubt.OLD_VALUES].append(pair)
 
-    def add_later_work(self, returning: Collection[Version]) -> None:
+    def add_later_work(self, returning: Collection[Version], steps: Mapping[Version, Sequence[Step]]) -> None:
         """Note the changed rows that may lose more than the mistake, which is taken to be the first run of writes."""
         fate, entries = self._state.fate, self.result.entries
-        writes = [each for row in (*returning, *self._changed) if row in entries for each in fate(row).writes[-1:]]
+        # Later commits have written only other columns of these rows.
+        spared = {row for row in self._changed if row in steps and _is_result(entries[row], steps[row][0])}
+        last = {
+            row: fate(row).writes[:1] if row in spared else fate(row).writes[-1:]
+            for row in (*returning, *self._changed)
+            if row in entries
+        }
+        writes = [write for ends in last.values() for write in ends]
         first = {*runs.chained(writes, {min(writes)})} if writes else set()
         for row in self._changed:
-            if entries[row].pair.commits > 1 or not first.issuperset(fate(row).writes[-1:]):
+            if (entries[row].pair.commits > 1 and row not in spared) or not first.issuperset(last[row]):
                 self.result.doubts[Doubt.LATER_WORK].append(entries[row].pair)
 
     def add_further(self, row: Version, commits: Collection[int], steps: Sequence[Step] | None) -> None:
@@ -215,6 +222,13 @@ class _Selector:
         group[row] = Entry(
             pair, [values.get(at, value) if value == pair.old[at] else value for at, value in enumerate(after)]
         )
+
+
+def _is_result(entry: Entry, step: Step) -> bool:
+    """Return whether the values that an entry overwrites are those that a step has written."""
+    return all(
+        now in (old, written) for old, now, written in zip(entry.pair.old, entry.after or (), step.after, strict=True)
+    )
 
 
 def _own_places(pair: Pair, live: Sequence[bytes], steps: Sequence[Step]) -> tuple[list[int], list[int]]:

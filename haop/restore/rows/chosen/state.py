@@ -17,7 +17,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import NotAtTarget
 from haop.clients.postgres.connection import query
 from haop.errors import Refused
-from haop.restore.rows.chosen.journal import Fate, Journal, Version
+from haop.restore.rows.chosen.journal import Fate, Journal, Kind, Version
 from haop.restore.rows.chosen.question import Question
 from haop.restore.rows.migration import EarlierColumn
 from haop.restore.rows.reuse import Marks, files_query, parse_marks, steps_query
@@ -139,10 +139,17 @@ class State:
         pairs = zip(table.columns, self.values.get(version, b"").split(b"\t"), strict=False)
         return (table.oid, *(value for column, value in pairs if column.number in table.key)) if table.key else version
 
-    def only(self, identities: Collection[object]) -> Self:
-        """Return this state as if only these rows matched."""
+    def only(self, identities: Collection[object], nearby: Collection[int] = ()) -> Self:
+        """Return this state as if only these rows matched. Others that `nearby` commits update become further rows."""
         narrowed = copy.copy(self)
         narrowed.matches = [row for row in self.matches if self.identity(row) in identities]
+        narrowed.further = self.further + [
+            row
+            for row in self.matches
+            if nearby
+            and self.identity(row) not in identities
+            and any(write.kind is Kind.UPDATED and write.lsn in nearby for write in self.fate(row).writes)
+        ]
         return narrowed
 
     def address(self, version: Version) -> str:

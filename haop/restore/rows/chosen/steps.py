@@ -1,4 +1,4 @@
-"""Finds the columns that the nearby commits have changed in rows which other commits have written, too.
+"""Finds the columns that some commits have changed in rows which other commits have written, too.
 
 The WAL has no values, so each such commit costs a recovery to just after it, and maybe one to just before it.
 """
@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from haop.restore.rows.chosen.journal import Version
-from haop.restore.rows.chosen.state import State
+from haop.restore.rows.chosen.state import MOST_FURTHER_ROWS, State
 
 _MOST_RECOVERIES = 6
 
@@ -28,8 +28,15 @@ class _Sighting(NamedTuple):
 def find(
     state: State, commits: Collection[int], recover: Callable[[int, Sequence[str]], State]
 ) -> Mapping[Version, Sequence[Step]]:
-    """Return the steps of these commits in each such row; a row whose steps are unknown is left out."""
-    rows = {row: [*_sightings(state, row, commits)] for row in state.further if is_shared(state, row, commits)}
+    """Return the steps of these commits in each such row; a row whose steps are unknown is left out.
+
+    With --column, return the step of the first commit in the matching rows, which tells the mistake from later work.
+    """
+    candidates = state.further
+    if state.question.columns:
+        candidates, commits = state.matches[:MOST_FURTHER_ROWS], sorted(commits)[:1]
+    sightings = ((row, [*_sightings(state, row, commits)]) for row in candidates if is_shared(state, row, commits))
+    rows = {row: pairs for row, pairs in sightings if pairs or not state.question.columns}
     wanted = defaultdict[int, set[Version]](set)
     for lsn, version in (each for pairs in rows.values() for pair in pairs for each in pair):
         wanted[lsn].add(version)
