@@ -22,6 +22,7 @@ from haop.core.cluster import Cluster
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError
 from haop.model.application_report import Image
+from haop.model.config.container import IMAGE_PREFIX
 from haop.restore.compose_service import ComposeService
 from haop.system.progress import Progress
 
@@ -198,7 +199,9 @@ def _with_next_image(docker: Docker, version: Version, name: str) -> Version:
 def _built_and_tagged_at(docker: Docker, image: Image) -> list[float]:
     with translate_errors("examine the image"):
         found = docker.client.inspect_image(image.id)  # type: ignore[no-untyped-call]
-    times = (found.get("Created"), (found.get("Metadata") or {}).get("LastTagTime"))
+    # The image of a protected database gets a tag of haop's, whose time says nothing about an update.
+    has_own_tag = any(tag.startswith(IMAGE_PREFIX) for tag in found.get("RepoTags") or ())
+    times = (found.get("Created"), None if has_own_tag else (found.get("Metadata") or {}).get("LastTagTime"))
     return [max(_seconds(time), 0) if time else 0 for time in times]  # an unknown time is in the year 1
 
 

@@ -67,7 +67,8 @@ def test_restore_exits_with_0_only_if_the_application_passes_its_health_check(sh
 
     def restore(point):
         done = haop("-C", str(shop.project), "restore", "cluster", "--to-name", point, "--yes", "--json")
-        return done.code, [each["message"] for each in json.loads(done.out)["outcome"]["missing"]]
+        outcome = json.loads(done.out)["outcome"]
+        return done.code, [remark["message"] for remark in (*outcome["missing"], *outcome["unknown"])]
 
     try:
         shop.write()
