@@ -66,6 +66,7 @@ def test_data_that_cannot_be_restored_exactly_are_named(shop):
     found = shop.outcome("undo", commit, "--skip-conflicts", code=3)
     assert "1 row of public.people (its value is too long for nick)" in messages(found, "missing")[0]
     assert shop.sql("SELECT lo_get(70001)") == [(b"x",)]
+    shop.sql("SELECT lo_unlink(70001)")  # The next tests share this database.
     moved, converted = messages(found, "unknown")
     assert moved.startswith("public.people has lost the columns name since, and has got surname")
     assert converted.startswith("the column cents of public.people has changed from integer to numeric")
