@@ -443,8 +443,11 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
 def test_recovery_preloads_the_libraries_that_it_can(shared: Cluster, haop: Haop) -> None:
     """Only the backup names auth_delay, and only the backup service has seen pg_prewarm."""
     primary = support.primary_of(shared)
-    query(shared, "ALTER SYSTEM SET shared_preload_libraries = gone, '$libdir/auth_delay', pg_stat_statements")
+    (standby,) = {node.name for node in shared.project.spec.nodes} - {primary}  # The backup is taken there.
+    libraries = "gone, '$libdir/auth_delay', pg_stat_statements"
+    support.sql(shared, standby, f"ALTER SYSTEM SET shared_preload_libraries = {libraries}")
     take_backup(shared)
+    support.sql(shared, standby, "ALTER SYSTEM RESET shared_preload_libraries")
     for value in ("pg_prewarm", "DEFAULT"):
         query(shared, f"ALTER SYSTEM SET shared_preload_libraries = {value}")
         shared.runtime.stop(primary)

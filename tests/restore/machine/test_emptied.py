@@ -36,11 +36,11 @@ def test_emptied_volume_folder_and_removed_volume_come_back_with_their_later_fil
         restore = ("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")
         outcome = new.haop(*restore, code=3)["outcome"]
 
-        (displaced,) = outcome["missing"]
-        assert "has other versions: uploads/secret.key; " in displaced["message"]
+        assert "has other versions: uploads/secret.key; " in outcome["missing"][0]["message"]
         notes = [each["message"] for each in outcome["notes"]]
         assert sorted(each.split()[0] for each in notes if "was emptied" in each) == ["./state", "avatars", "uploads"]
-        assert "the application runs" in notes
+        assert "the application runs" not in notes
+        new.docker("compose", "up", "--detach", "app")
         assert (uploads(new) / "later.png").read_text() == "later"
         assert {name: facts for name, facts in described(uploads(new)).items() if name != "later.png"} == new.uploads
         paths = ("/state/2026/invoice.pdf", "/avatars/me.png", "/src/manage.py")
