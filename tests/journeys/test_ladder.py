@@ -160,7 +160,10 @@ def fail_over(journey):
 def restore_to(journey, moment, titles):
     assert all_titles(journey) > titles
     done = journey.machine.attempt(f"haop restore cluster --to-time {moment} --yes")
-    assert (done.returncode, "password" in done.stderr) == (0, False), done
+    assert done.returncode == 0, done
+    of_passwords = [line for line in done.stderr.splitlines() if "password" in line]
+    assert [line for line in of_passwords if not line.startswith("ok verify: log in as")] == []
+    assert of_passwords, "haop tries the application's login"
     assert all_titles(journey) == titles
     journey.check.acknowledged &= titles
     journey.check(PROTECTED)
