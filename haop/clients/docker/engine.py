@@ -18,13 +18,11 @@ import requests
 from docker import APIClient
 from docker.context import ContextAPI
 from docker.errors import APIError, DockerException, NotFound
-from docker.transport.unixconn import UnixHTTPConnection
 from docker.utils import kwargs_from_env
 from requests import Response
 from urllib3.exceptions import ReadTimeoutError
 
 from haop.clients.docker import clients, port_errors
-from haop.clients.docker.socket_client import SocketClient
 from haop.errors import DeadlineExceeded, HaopError, HostUnreachable, Refused
 from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -36,7 +34,6 @@ _LOG = logging.getLogger(__name__)
 # API 1.41 is that of Docker 20.10, the oldest version in Debian 12 and Ubuntu 22.04.
 _OLDEST_API = (1, 41)
 _OLDEST_PODMAN = [5, 1]
-_LEAKING_SDKS = ("7.1.", "7.2.")  # see `_connect_unix`
 _MAPPED_USERS = 65536
 _SECONDS = 60
 _RETRY_SECONDS = 10
@@ -45,25 +42,6 @@ _NO_POOL = re.compile(r"non-overlapping IPv4 address pool|address pools have bee
 _NOT_RUNNING = "start Docker, or install it: https://docs.docker.com/engine/install/"
 
 _HEADER = struct.Struct(">BxxxL")  # stream of the next chunk (1 stdout, 2 stderr), its size in bytes
-
-
-def _connect_unix(self: UnixHTTPConnection) -> None:
-    """Connect to Docker's Unix socket, in place of the SDK's method.
-
-    The SDK's own method keeps the socket only once it is connected, so nothing closes one that was refused.
-    """
-    self.sock = socket.socket(socket.AF_UNIX)
-    self.sock.settimeout(self.timeout)
-    self.sock.connect(self.unix_socket)
-
-
-def _mend_sdk() -> None:
-    """Patch the socket leak of Docker's SDK, in the versions whose method is known.
-
-    Another version keeps its own method, and at worst closes a socket late.
-    """
-    if docker.__version__.startswith(_LEAKING_SDKS):
-        UnixHTTPConnection.connect = _connect_unix  # type: ignore[method-assign]
 
 
 def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
@@ -76,7 +54,6 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
     Raises:
         Refused: Docker does not answer, refuses the connection, or is too old.
     """
-    _mend_sdk()
     address = at or "the default address"
     try:
         parameters = {"base_url": at} if at else _parameters()
@@ -84,11 +61,7 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
         if not at:
             _require_local(address)
         _check_socket(address)
-        client: APIClient
-        if not at and (path := address.partition("unix://")[2]):  # through SSH each connection would cost a round trip
-            client = SocketClient(path, **parameters, version="auto", timeout=seconds)
-        else:
-            client = docker.APIClient(**parameters, version="auto", timeout=seconds)
+        client = docker.APIClient(**parameters, version="auto", timeout=seconds)
         clients.register(client)
         # A socket needs no proxy and no .netrc. The search for them takes a quarter of each request.
         client.trust_env = not client.base_url.startswith("http+docker://")
