@@ -1,16 +1,16 @@
 """HTTP clients of a drill: one requests the application's read page, and one its write page."""
 
-import http.client
 import json
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, closing, suppress
 from functools import partial
 from urllib.parse import urlsplit
 
+from haop.clients.web import WebClient
 from haop.drills.ledger import Ledger, Page, WriteTarget
-from haop.errors import DeadlineExceeded, NoPrimary
+from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary
 from haop.model.config.drills import PagesSpec
 from haop.system import waiting
 from haop.system.waiting import wait_until
@@ -76,41 +76,31 @@ class Pages:
         return wanted <= {page.write for page in recent}
 
     def _request(self, method: str, path: str) -> None:
-        connection = self._connection()
-        for _ in self._ticks(PACE_SECONDS):
-            begun, status, error = time.monotonic(), None, ""
-            try:
-                connection.request(method, path, headers={"Accept": "application/json, text/html"})
-                answer = connection.getresponse()
-                body, status = answer.read(), answer.status
-                error = "" if status < 400 else body[:_ERROR_LENGTH].decode(errors="replace")
-            except (OSError, http.client.HTTPException) as failure:
-                error = str(failure) or type(failure).__name__
-                connection.close()
-            self._ledger.pages.append(Page(begun, time.monotonic(), method == "POST", status, error))
-        connection.close()
+        with closing(WebClient(_TIMEOUT_SECONDS, {"Accept": "application/json, text/html"})) as client:
+            for _ in self._ticks(PACE_SECONDS):
+                begun, status = time.monotonic(), None
+                try:
+                    status, body = client.request(method, self._url(path))
+                    error = "" if status < 400 else body[:_ERROR_LENGTH].decode(errors="replace")
+                except ConnectionFailed as failure:
+                    error = failure.message
+                self._ledger.pages.append(Page(begun, time.monotonic(), method == "POST", status, error))
 
     def _sample_target(self) -> None:
         """Poll the health page for the address that the application writes to; not every application reports it."""
-        connection = self._connection()
-        for _ in self._ticks(_SAMPLE_SECONDS):
-            try:
-                connection.request("GET", self._spec.health)
-                document = json.loads(connection.getresponse().read())
-                address = document["details"]["routes"]["default"]["connected_to"]
-            except (OSError, http.client.HTTPException):
-                connection.close()
-            except (ValueError, KeyError, TypeError, RecursionError):
-                continue
-            else:
+        with closing(WebClient(_TIMEOUT_SECONDS)) as client:
+            for _ in self._ticks(_SAMPLE_SECONDS):
+                try:
+                    document = json.loads(client.request("GET", self._url(self._spec.health)).body)
+                    address = document["details"]["routes"]["default"]["connected_to"]
+                except (ConnectionFailed, ValueError, KeyError, TypeError, RecursionError):
+                    continue
                 if isinstance(address, str):
                     self._ledger.write_targets.append(WriteTarget(time.monotonic(), address))
-        connection.close()
 
-    def _connection(self) -> http.client.HTTPConnection:
+    def _url(self, path: str) -> str:
         parts = urlsplit(self._spec.url)
-        kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-        return kind(parts.netloc, timeout=_TIMEOUT_SECONDS)
+        return f"{parts.scheme}://{parts.netloc}{path}"
 
     def _ticks(self, pace: float) -> Iterator[None]:
         while not self._stop.is_set():

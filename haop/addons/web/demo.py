@@ -1,12 +1,11 @@
 """The demo application for a cluster of local processes: start it, request pages during the drill, stop it."""
 
-import http.client
 import signal
 import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from importlib.util import find_spec
 from itertools import islice
@@ -15,9 +14,10 @@ from pathlib import Path
 from haop.addons.connect import dsn
 from haop.addons.web.config import demo_folder
 from haop.addons.web.records import DEMO_FILES
+from haop.clients.web import WebClient
 from haop.core.cluster import Cluster
 from haop.core.operations.init import free_ports
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.system import files, pids
 from haop.system.programs import run, spawn
 from haop.system.waiting import wait_until
@@ -170,16 +170,12 @@ def _answers(site: Site) -> bool:
 
 def _problem(port: int, path: str) -> str | None:
     """Why the page could not be read; None if it could. Uses no proxy."""
-    connection = http.client.HTTPConnection(_HOST, port, timeout=_ANSWER_SECONDS)
     try:
-        connection.request("GET", path)
-        answer = connection.getresponse()
-        answer.read()
-    except (OSError, http.client.HTTPException) as error:
-        return str(error) or type(error).__name__
-    finally:
-        connection.close()
-    return None if answer.status == http.client.OK else f"HTTP status {answer.status}"
+        with closing(WebClient(_ANSWER_SECONDS)) as client:
+            status = client.request("GET", f"http://{_HOST}:{port}{path}").status
+    except ConnectionFailed as error:
+        return error.message
+    return None if status == 200 else f"HTTP status {status}"
 
 
 def _log_tail(log: Path) -> str:

@@ -1,15 +1,14 @@
 """Queries an application's health endpoint, and compares the answer with the state of the cluster."""
 
-import http.client
 import json
 import threading
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from typing import Any
 
 from haop.diagnostics.check.results import Check, Outcome
+from haop.errors import ConnectionFailed
 from haop.model.status import ClusterStatus, Reachable
 
 ANSWER_SECONDS = 5.0
@@ -58,25 +57,14 @@ class _Answer:
         self.thread = threading.Thread(target=self._request, daemon=True)
 
     def _request(self) -> None:
+        """Read the body, also that of an error: "unavailable" has the status 503."""
+        from haop.clients.web import WebClient  # noqa: PLC0415 - most checks have no application to ask
+
         try:
-            self.body = _body(self.url)
-        except urllib.error.URLError as error:
-            self.problem = _line(getattr(error.reason, "strerror", None) or error.reason)
-        except (OSError, http.client.HTTPException, ValueError) as error:
-            self.problem = _line(error)
-
-
-def _body(url: str) -> bytes:
-    """The body of the answer, also of an error: "unavailable" has the status 503. Uses no proxy."""
-    request = urllib.request.Request(url, headers={"Accept": "application/json"})  # noqa: S310 - checked by the caller
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    try:
-        with opener.open(request, timeout=ANSWER_SECONDS) as answer:
-            body: bytes = answer.read(_MAX_BYTES)
-    except urllib.error.HTTPError as error:
-        with error:
-            body = error.read(_MAX_BYTES)
-    return body
+            with closing(WebClient(ANSWER_SECONDS, {"Accept": "application/json"})) as client:
+                self.body = client.request("GET", self.url, redirects=10, most_bytes=_MAX_BYTES).body
+        except ConnectionFailed as error:
+            self.problem = _line(error.message)
 
 
 def _line(problem: object) -> str:
