@@ -16,6 +16,8 @@ from dataclasses import dataclass
 from itertools import dropwhile
 from typing import TypeAlias
 
+from google_crc32c import value as crc32c
+
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
@@ -289,7 +291,7 @@ class _Records:
     def _take(self, begin: int, end: int, body: bytes) -> tuple[int, int] | None:
         _, before, flags, manager, checksum = _RECORD.unpack_from(body)
         chained = before == self.began if self._chained else self.began <= before < begin
-        if not chained or (end > self._known and crc32c(body[_RECORD.size :], body[:_CHECKSUMMED_BYTES]) != checksum):
+        if not chained or (end > self._known and crc32c(body[_RECORD.size :] + body[:_CHECKSUMMED_BYTES]) != checksum):
             return None
         self.began, self.at, self._chained = begin, end, True
         return manager, flags & 0xF0
@@ -302,25 +304,3 @@ class _Records:
 
 def _aligned(length: int) -> int:
     return (length + 7) & ~7
-
-
-def crc32c(*parts: bytes) -> int:
-    """Return the CRC-32C (Castagnoli) of the concatenated parts.
-
-    >>> f"{crc32c(b'1234', b'56789'):08x}"
-    'e3069283'
-    """
-    value = 0xFFFFFFFF
-    for part in parts:
-        for byte in part:
-            value = _CRC_TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
-    return value ^ 0xFFFFFFFF
-
-
-def _crc_table_entry(value: int) -> int:
-    for _ in range(8):
-        value = (value >> 1) ^ (0x82F63B78 if value & 1 else 0)
-    return value
-
-
-_CRC_TABLE = tuple(map(_crc_table_entry, range(256)))

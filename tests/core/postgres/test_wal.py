@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.clients.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
+from haop.clients.postgres.wal import UnreadableWalError, Wal, WalLayout
 from haop.model.lsn import Lsn
 from tests import support
 from tests.core.postgres.wal_server import PAGE, SEGMENT, Server, reader
@@ -22,12 +22,6 @@ def killed(request: pytest.FixtureRequest) -> Iterator[tuple[Server, list[Lsn]]]
         server = Server(folder, request.param)
         positions = [*server.crashes_after(20), *server.crashes_after(20)]  # the second time after a recovery
         yield server, positions
-
-
-@pytest.mark.quick
-def test_checksum_is_crc32c() -> None:
-    assert crc32c(b"123456789") == 0xE3069283
-    assert crc32c(b"") == 0
 
 
 def is_written(wal: Path, layout: WalLayout, at: Lsn) -> bool:
