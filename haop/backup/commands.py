@@ -20,6 +20,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
+from haop.model.text import size
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -142,7 +143,7 @@ def take(cluster: Cluster, progress: Progress, *, unless_restorable: bool = Fals
         for service in services:
             with progress.step(f"take a backup{_host_suffix(service)}"):
                 taken.append(repository.parse_backup(service.run("take", kind).splitlines()[-1]))
-        outcome.detail = f"{taken[0].id}, {taken[0].kibibytes // 1024} MiB"
+        outcome.detail = f"{taken[0].id}, {size(taken[0].kibibytes * 1024)}"
     return taken[0]
 
 

@@ -1,4 +1,4 @@
-"""Times, sizes and names as text. They are rounded here and nowhere else."""
+"""Times, sizes, counts and names as text. They are rounded here and nowhere else."""
 
 import re
 from collections.abc import Sequence
@@ -10,8 +10,6 @@ _MOST_NAMES = 5
 _CONTROLS = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]"
 )
-
-_UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 def seconds(value: float | None) -> str:
@@ -92,14 +90,29 @@ def size(count: int | None) -> str:
     """Format a number of bytes with a fitting unit.
 
     >>> size(1536), size(12), size(None)
-    ('1.5 kB', '12 B', '–')
+    ('1.5 KiB', '12 Bytes', '–')
     """
-    if count is None:
-        return "–"
-    amount, unit = float(count), 0
-    while amount >= 1024 and unit < len(_UNITS) - 1:
-        amount, unit = amount / 1024, unit + 1
-    return f"{amount:.0f} {_UNITS[unit]}" if unit == 0 else f"{amount:.1f} {_UNITS[unit]}"
+    from humanize import naturalsize  # noqa: PLC0415 - the Django kit imports this module, and lacks the library
+
+    return "–" if count is None else naturalsize(count, binary=True)
+
+
+def plural(count: int, one: str, several: str | None = None) -> str:
+    """Return the words that agree with a count; by default, the plural adds an s.
+
+    >>> plural(1, "file"), plural(0, "file"), plural(2, "it is", "they are")
+    ('file', 'files', 'they are')
+    """
+    return one if count == 1 else several or f"{one}s"
+
+
+def counted(count: int, one: str, several: str | None = None) -> str:
+    """Return a count with its noun.
+
+    >>> counted(1, "row"), counted(1200, "index", "indexes")
+    ('1 row', '1,200 indexes')
+    """
+    return f"{count:,} {plural(count, one, several)}"
 
 
 def abridged_list(names: Sequence[str], count: int) -> str:

@@ -39,9 +39,9 @@ def test_salvage_list_shows_the_oldest_first(shop: Project, haop: Haop) -> None:
     assert document["kept"][0]["bytes"] > 2**20
     assert document["bytes"] > 3 * 2**20, "what an interrupted command left counts, too"
     text = haop("-C", "shop", "salvage", "list").out
-    assert "db1-old\n  WAL that only db1 had: 0/3000000 to 0/3012A60 on timeline 2\n  1.0 MB, kept 100 d" in text
+    assert "db1-old\n  WAL that only db1 had: 0/3000000 to 0/3012A60 on timeline 2\n  1.0 MiB, kept 100 d" in text
     assert "unknown\n  origin unknown: meta.json is missing or unreadable" in text
-    assert text.splitlines()[-1] == "3 folders, 3.0 MB in .haop/salvage"
+    assert text.splitlines()[-1] == "3 folders, 3.0 MiB in .haop/salvage"
 
 
 def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Project, haop: Haop) -> None:
@@ -63,7 +63,7 @@ def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Proj
         assert names() == before
     done = haop("-C", "shop", "salvage", "remove", "--older", "90d", "--yes")
     assert done.code == 0, done.err
-    assert done.out.startswith("deleted 1 folder, 1.0 MB; ")
+    assert done.out.startswith("deleted 1 folder, 1.0 MiB; ")
     assert names() == ["db2-new", "unknown"]
     assert haop("-C", "shop", "salvage", "remove", "unknown", "db2-new", "--yes").code == 0
     assert names() == []
@@ -71,5 +71,5 @@ def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Proj
     assert (first.outcome, (first.detail or "").split(",")[0]) == ("done", "db1-old")
     assert "unknown" in (last.detail or "")
     assert (shop.dot_haop / "salvage" / ".making-db1" / "part").exists(), "what is being collected is left alone"
-    assert haop("-C", "shop", "salvage", "list").out == "0 folders, 1.0 MB in .haop/salvage\n"
+    assert haop("-C", "shop", "salvage", "list").out == "0 folders, 1.0 MiB in .haop/salvage\n"
     assert haop("-C", "shop", "salvage", "remove", "--older", "1h", "--yes").out.startswith("deleted 0")

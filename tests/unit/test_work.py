@@ -17,13 +17,13 @@ def process(pid: int, title: str, *, read: int = 0, written: int = 0, state: str
     [
         (
             process(7, "/pg/bin/pg_basebackup -D x", written=30) + process(8, "pg_basebackup", written=2),
-            "clone: 32.0 MB",
+            "clone: 32.0 MiB",
         ),
-        (process(7, "pg_rewind -D x", read=90, written=40), "rewind: 90.0 MB"),
-        (process(7, "/pg/bin/postgres --single -D x", read=5), "crash recovery: 5.0 MB"),
+        (process(7, "pg_rewind -D x", read=90, written=40), "rewind: 90.0 MiB"),
+        (process(7, "/pg/bin/postgres --single -D x", read=5), "crash recovery: 5.0 MiB"),
         (process(7, "postgres: db2: startup recovering 00000002000000010000004F"), "recovery: WAL segment 10000004F"),
-        (process(7, "postgres: db2: checkpointer", written=3), "checkpoints: 3.0 MB written"),
-        (process(7, "sync -f /data", state="D"), "flush: the machine has 1.5 GB to write"),
+        (process(7, "postgres: db2: checkpointer", written=3), "checkpoints: 3.0 MiB written"),
+        (process(7, "sync -f /data", state="D"), "flush: the machine has 1.5 GiB to write"),
         (process(7, "postgres: db2: startup waiting for 00000002000000010000004F", read=900), ""),
         (process(1, "postgres -D x", read=900, written=900) + process(9, "postgres: db2: logger", written=9), ""),
         (process(7, "postgres: db2: shop shop 10.0.0.1(5) COPY", written=900, state="D"), ""),

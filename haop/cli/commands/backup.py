@@ -16,6 +16,7 @@ from haop.cli.output import show
 from haop.cli.policy import Policy
 from haop.errors import Refused
 from haop.model.hint import Hint
+from haop.model.text import size
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,7 +58,7 @@ def take(
 
     cluster = open_cluster(ctx)
     backup = commands.take(cluster, Terminal())
-    show(f"backup {backup.id}: {backup.kibibytes / 1024:.0f} MiB, full")
+    show(f"backup {backup.id}: {size(backup.kibibytes * 1024)}, full")
     _take_snapshot(cluster, backup.id, full=full)
 
 

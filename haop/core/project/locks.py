@@ -24,6 +24,7 @@ from haop.core.state.record import Entry
 from haop.core.state.records.operations import COMMAND_LOCK
 from haop.errors import Refused
 from haop.model.hint import Hint
+from haop.model.text import elapsed
 from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -263,21 +264,9 @@ def _already_running_error(holder: Holder | None, now: datetime) -> Refused:
     hint = f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile"
     return Refused(
         f"`haop {holder.command}` (process {holder.pid}, started by {holder.actor}) has been running on this cluster "
-        f"since {since.astimezone():%H:%M:%S} ({_format_duration((now - since).total_seconds())})",
+        f"since {since.astimezone():%H:%M:%S} ({elapsed(since, now)})",
         hint=holder.way_out if pids.is_stopped(holder.pid) else hint,
     )
-
-
-def _format_duration(seconds: float) -> str:
-    """Format a duration in its largest unit.
-
-    >>> _format_duration(7.3), _format_duration(130), _format_duration(7200)
-    ('7 s', '2 min', '2 h')
-    """
-    for length, unit in ((3600, "h"), (60, "min")):
-        if seconds >= length:
-            return f"{seconds // length:.0f} {unit}"
-    return f"{max(seconds, 0):.0f} s"
 
 
 def _write_record(descriptor: int, record: Mapping[str, Any]) -> None:
@@ -306,9 +295,7 @@ def _acquire(path: Path, root: Path, folders: list[Path]) -> int | None:
             raise
         with ExitStack() as opened:
             opened.callback(os.close, descriptor)
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not _try_lock(descriptor):
                 return None
             if _is_same_file(descriptor, path):  # else the last holder has just removed it
                 opened.pop_all()
@@ -324,16 +311,21 @@ def _open(path: Path) -> int:
             raise
         descriptor = os.open(path, os.O_RDONLY)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not _try_lock(descriptor):
+            return descriptor
         if _is_same_file(descriptor, path):
             path.unlink()
-    except BlockingIOError:
-        return descriptor
     except BaseException:
         os.close(descriptor)
         raise
     os.close(descriptor)
     return _open(path)
+
+
+def _try_lock(descriptor: int) -> bool:
+    from filelock import lock_descriptor  # noqa: PLC0415 - `haop status` only asks for the holder
+
+    return lock_descriptor(descriptor, blocking=False)
 
 
 def _is_same_file(descriptor: int, path: Path) -> bool:

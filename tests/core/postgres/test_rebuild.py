@@ -83,7 +83,7 @@ def test_wal_discarded_by_rewind_is_kept_and_readable(shop: Cluster) -> None:
     (name,) = salvaged(shop).keys() - before.keys()
     folder = salvaged(shop)[name]
     assert f"is kept in .haop/salvage/{name}" in summary
-    assert re.search(r"; total size of \.haop/salvage: \d+ MB$", summary)
+    assert re.search(r"; total size of \.haop/salvage: [\d.]+ MiB$", summary)
     meta = json.loads((folder / "meta.json").read_text())
     assert meta["node"] == old
     assert (meta["from_lsn"], meta["bytes"] % 2**24) == (summary.split()[3].rstrip(";"), 0)

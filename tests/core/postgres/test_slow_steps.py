@@ -84,7 +84,7 @@ def test_slow_clone_outlasts_its_deadline_and_shows_progress(slow: Cluster, monk
     with showing_waits(shown.append):
         assert rejoin.rebuild(slow, "db2", Quiet()).startswith("rebuild: ")
     support.sql(slow, "db1", "DROP TABLE not_cloned")
-    counts = re.findall(r"clone of db2: ([\d.]+) MB of about ([\d.]+) MB", "\n".join(shown))
+    counts = re.findall(r"clone of db2: ([\d.]+) MiB of about ([\d.]+) MiB", "\n".join(shown))
     assert len(counts) >= 2, shown
     assert all(float(done) <= float(total) < 100 for done, total in counts), shown
 

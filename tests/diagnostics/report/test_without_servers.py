@@ -57,7 +57,7 @@ def root(folder):
     ("text", "kept"),
     [
         ('could not open file "pg_wal/000000010000000000000003": No such file or directory', None),
-        ("acme: db1 is 1.5 MB behind at 0/3A0F0D8 since 2026-01-31T08:00:00.123+00:00 (ConnectionRefusedError)", None),
+        ("acme: db1 is 1.5 MiB behind at 0/3A0F0D8 since 2026-01-31T08:00:00.123+00:00 (ConnectionRefusedError)", None),
         ('password authentication failed for user "acme"', None),
         ('password authentication failed for user "window"', 'password authentication failed for user "[hidden]"'),
         ("failed: postgresql://acme:window@db1/acme again", "failed: [hidden] again"),

@@ -21,7 +21,7 @@ ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
 # The reader copies this command from the previous screen.
 COPIED = "haop undo"
 # What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL.
-VARIES = re.compile(r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b")
+VARIES = re.compile(r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= (Bytes|s)\b)|(?<= )([KMG]iB|Bytes)\b")
 
 
 @pytest.mark.usefixtures("default_timings")
@@ -50,14 +50,14 @@ def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
 @pytest.mark.parametrize(
     ("screen", "expected"),
     [
-        ("first\nlong\nline at 9:30, 25 MB\nother\nlast", []),
-        ("long line at 9:30, 25 MB", ["last"]),
-        ("last\nlong line at 9:30, 25 MB", ["last"]),
-        ("short line at 9:30, 25 MB\nlast", ["long line at 14:02:11, 900 kB"]),
+        ("first\nlong\nline at 9:30, 25.0 MiB\nother\nlast", []),
+        ("long line at 9:30, 25.0 MiB", ["last"]),
+        ("last\nlong line at 9:30, 25.0 MiB", ["last"]),
+        ("short line at 9:30, 25.0 MiB\nlast", ["long line at 14:02:11, 900.0 KiB"]),
     ],
 )
 def test_screen_must_have_the_shown_lines_in_their_order(screen, expected):
-    assert missing("long line at 14:02:11, 900 kB\n...\nlast\n", screen) == expected
+    assert missing("long line at 14:02:11, 900.0 KiB\n...\nlast\n", screen) == expected
 
 
 def assert_readme_shows(screens):

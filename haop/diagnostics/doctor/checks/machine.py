@@ -8,11 +8,11 @@ from haop.diagnostics.doctor.facts import Facts
 from haop.model.diagnosis import ContainerFacts, ServerFacts
 from haop.model.finding import Gap, Severity
 from haop.model.hint import Hint
+from haop.model.text import size
 
 _check = partial(checking, Group.MACHINE)
 
 SKEW_SECONDS = 1.0
-_MB = 2**20
 
 
 @_check("program-missing")
@@ -31,10 +31,10 @@ def disk_short(facts: Facts) -> Results:
         short = next((f for f in limits.disk(names, disk, facts.history) if f.code == "disk-short"), None)
         growth = sum(_wal_growth(server) for name, server in facts.reachable_servers.items() if name in names)
         if (free := disk.free_bytes) < growth:
-            space = short.message if short else f"{free // _MB} MB free on the disk of {', '.join(names)}"
+            space = short.message if short else f"{size(free)} free on the disk of {', '.join(names)}"
             is_error = free < growth / 4 or (short and short.severity is Severity.ERROR)
             yield (error if is_error else warning)(
-                f"{space}; WAL may grow by {growth // _MB} MB",
+                f"{space}; WAL may grow by {size(growth)}",
                 node=names[0] if len(names) == 1 else None,
                 hint=Hint(
                     "free disk space, or lower max_slot_wal_keep_size and max_wal_size in haop.toml, then haop up", "up"
@@ -59,14 +59,14 @@ def memory_short(facts: Facts) -> Results:
         limit = container.memory_bytes if isinstance(container := facts.containers.get(name), ContainerFacts) else 0
         if limit and wanted > limit / 2:
             yield warning(
-                f"shared_buffers is {wanted // _MB} MB of the {limit // _MB} MB memory limit of {name}",
+                f"shared_buffers is {size(wanted)} of the {size(limit)} memory limit of {name}",
                 node=name,
                 hint="set shared_buffers in haop.toml to a quarter of the limit, or raise compose.memory",
             )
     total, memory = sum(buffers.values()), facts.machine.memory_bytes
     if total > memory / 2:
         yield warning(
-            f"shared_buffers of all nodes add up to {total // _MB} MB of the machine's {memory // _MB} MB",
+            f"shared_buffers of all nodes add up to {size(total)} of the machine's {size(memory)}",
             hint="lower shared_buffers in haop.toml: a quarter of the memory for all nodes together is a good start",
         )
 

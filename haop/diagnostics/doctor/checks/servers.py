@@ -14,11 +14,11 @@ from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.server import Slot
+from haop.model.text import size
 
 _check = partial(checking, Group.SERVERS)
 
 _ANYWHERE = {"0.0.0.0", "::", "all"}  # noqa: S104 - compared, not bound to
-_MB = 2**20
 
 
 @_check("hba-open")
@@ -133,7 +133,7 @@ def slot_unknown(facts: Facts) -> Results:
         manual = f"find out who uses it, then: {drop}"
         yield warning(
             f"the inactive slot {slot.name} on {node} belongs to no node in haop.toml; "
-            f"it retains {slot.retained_bytes // _MB} MB of WAL",
+            f"it retains {size(slot.retained_bytes)} of WAL",
             node=node,
             hint=hint if slot.physical else manual,
         )

@@ -12,6 +12,7 @@ from haop.model.config.spec import Durability, node_image
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint
+from haop.model.text import size
 
 _check = partial(checking, Group.PROJECT)
 _BETWEEN_CHECKS = 64 * 2**20  # bytes that a log may grow by between two checks of its size
@@ -219,7 +220,7 @@ def sync_one_standby(facts: Facts) -> Results:
 def salvage_large(facts: Facts) -> Results:
     """Discarded WAL that was kept at rewinds and rebuilds."""
     if facts.project.salvage_bytes > salvage.LIMIT:
-        message = f".haop/salvage keeps {facts.project.salvage_bytes / 2**30:.1f} GB of discarded WAL"
+        message = f".haop/salvage keeps {size(facts.project.salvage_bytes)} of discarded WAL"
         yield info(message, hint="haop salvage list; to remove old WAL: haop salvage remove --older 90d")
 
 
@@ -237,7 +238,7 @@ def log_long(facts: Facts) -> Results:
     for name, count in facts.project.log_bytes.items():
         if count > 2 * limit + _BETWEEN_CHECKS:
             yield warning(
-                f"the log of {name} is {count // 2**20} MB: it is not rotated at {limit // 2**20} MB",
+                f"the log of {name} is {size(count)}: it is not rotated at {size(limit)}",
                 node=name,
                 hint=Hint(f"restart the node and its log rotation: haop restart {name}", "restart"),
             )
