@@ -145,7 +145,7 @@ class Grown(WithHaop):
 
         The lost machine's files then make room for the clone of the standby.
         """
-        command = f"{self.second.python} -m haop up --from-backup --yes; echo {_EXITED} $?"
+        command = f"{self.second.python} -m haop restore cluster --yes; echo {_EXITED} $?"
         self.second.run("sh", "-c", f"({command}) >{self.second.home}/screen 2>&1 &")
         screen = self._await_screen(WRITABLE, _EXITED)
         print(screen, flush=True)

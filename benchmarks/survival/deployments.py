@@ -76,7 +76,7 @@ class WithHaop(Plain):
 
     def restore_table_by_file(self) -> None:
         """As with 0.5.0, whose restore ends with a third command."""
-        printed = self.first.haop("restore", "--table", "public.gaps", "--before", self._commit_of_drop())
+        printed = self.first.haop("restore", "table", "--sql-only", "public.gaps", "--before", self._commit_of_drop())
         self.first.haop(*shlex.split(printed.splitlines()[-1])[1:])
 
     def _commit_of_drop(self) -> str:

@@ -25,7 +25,6 @@ class BrokenIndex:
 class IndexRepair:
     """The result of the repair in all databases."""
 
-    has_run: bool = False  # the script of an older haop has no repair
     architecture: str = ""  # of the backup, if it names one
     collations: list[str] = field(default_factory=list)  # those that have changed, with both versions
     rebuilt_for_collations: list[str] = field(default_factory=list)
@@ -38,7 +37,7 @@ class IndexRepair:
         """Take note of one line that the recovery has printed, unless it is about something else."""
         match kind, *words:
             case "examined", architecture:
-                self.has_run, self.architecture = True, architecture
+                self.architecture = architecture
             case "unexamined", database:
                 self.unexamined.append(database)
             case "collation", _, change if change not in self.collations:

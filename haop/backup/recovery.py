@@ -69,7 +69,7 @@ class Recovery:
         """
         self.service, self.repository, self.accept_loss, self._fetch = service, repository, accept_loss, fetch
         self.route = choice.find_route(repository, target, SYSTEM_CLOCK.now())
-        self._before, self._is_test = target.before, target.is_test
+        self._before = target.before
         self.warnings: list[str] = []
         # Of the data that `stage` has recovered: the databases with their owners, the largest first; their settings.
         self.databases: list[tuple[str, str]] = []
@@ -171,10 +171,6 @@ class Recovery:
                 continue
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
-            # That script would keep stale visibility maps, which do not matter to a test.
-            if backup.parent and self.repository.has_older_script and not self._is_test:
-                self._warn("incremental backups are not used until haop up has updated the backup service")
-                continue
             earlier = clock_steps.wal_before(self.repository, self.route, backup).segments
             self._fetch(backup, earlier[0] if earlier else (backup.timeline, self.repository.number(backup.start)))
             stop = (
@@ -192,9 +188,7 @@ class Recovery:
         return replace(best, missing=best.missing or self._archive_lag)
 
     def _require_one_point(self, found: Choice) -> None:
-        if self.route.time and self.repository.has_older_script:
-            self._warn("a clock that was set back is not noticed until haop up has updated the backup service")
-        elif self.route.time:
+        if self.route.time:
             clock_steps.require_one_point(self.service, self.repository, self.route, found)
 
     def _find_stop(self, backup: Backup, route: Route) -> Choice | None:

@@ -22,7 +22,6 @@ _LSN = "[0-9A-F]{1,8}/[0-9A-F]{1,8}"
 _ENTRY = re.compile(rf"(\d+)\s+({_LSN})(?:\s+(.*))?")
 _NOTE = re.compile(rf"haop restore at=(\d{{1,10}}(?:\.\d+)?) left=(\d+) end=({_LSN}) writer=(\S+) after=\S+")
 
-FORMAT = 3
 _ID = "%Y%m%dT%H%M%SZ"
 _SEGMENT = re.compile(
     r"(wal|abandoned/\w+Z)/([0-9A-F]{8})([0-9A-F]{8})([0-9A-F]{8})(\.partial)?(\.zst|\.gz|\.damaged)?"
@@ -283,8 +282,6 @@ class Repository:
     wal_bytes: int = 0  # as stored
     health: Health = field(default_factory=Health)
     folder: str = ""  # the path of the repository
-    format: int = FORMAT  # of the script's output
-    has_older_script: bool = False  # the service has that of 0.5.0 or older, until the next `haop up`
     empty: bool = False  # or still being filled from the offsite store
     receiving: bool = False  # a running cluster writes to it
     postgres: int | None = None  # the major version; not recorded before format 6
@@ -417,7 +414,7 @@ def parse(lines: Iterable[str]) -> Repository:
     lines = [*lines]
     texts: dict[str, list[str]] = defaultdict(list)
     files: list[tuple[str, int, datetime]] = []
-    values: dict[str, Any] = {"format": 2}
+    values: dict[str, Any] = {}
     for line in lines:
         with suppress(ValueError):
             match line.split(" ", 2):
@@ -426,8 +423,6 @@ def parse(lines: Iterable[str]) -> Repository:
                 case ["file", path, rest]:
                     length, written = rest.split()
                     files.append((path, int(length), _parse_time(written)))
-                case ["format", number]:
-                    values["format"] = int(number)
                 case ["place", *words]:
                     values["folder"] = " ".join(words)
                 case ["empty" | "receiving" as name, _]:

@@ -14,7 +14,6 @@ from haop.backup.repository import Lineage, Repository
 from haop.backup.store_hint import store_hint
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import prepare_machine
-from haop.core.operations import render
 from haop.core.operations.apply import apply
 from haop.core.project import applied, locks, migration
 from haop.errors import HaopError, Refused
@@ -24,14 +23,15 @@ from haop.model.service import Problem, Service, State
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
-_SCRIPT = "backup.sh"
 
 
 class NotAtTarget(HaopError):
     """A table, schema or database did not exist at the target of the recovery."""
 
 
-class _OlderScript(Refused):
+class OlderScript(Refused):
+    """The backup service cannot do what this release asks of it."""
+
     def __init__(self) -> None:
         super().__init__("the backup service has the script of an older haop", hint=only_up("update it"))
 
@@ -142,16 +142,13 @@ class BackupService:
         Raises:
             Refused: the service runs with another folder than `haop.toml` names, or with an older haop's script.
         """
-        arguments = ("state", *(["alone"] if nowait else []))
-        found = repository.parse(printed := self.run(*arguments).splitlines())
-        if found.format != repository.FORMAT and not self.cluster.project.spec.hosts:  # it runs from `stack/`
-            render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
-            found = repository.parse(printed := self.run(*arguments).splitlines())
-        if found.format != repository.FORMAT:
-            raise _OlderScript
+        printed = self.run("state", *(["alone"] if nowait else [])).splitlines()
+        if not any(line.startswith("script ") for line in printed):
+            raise OlderScript
+        found = repository.parse(printed)
         if found.folder != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.folder}", hint=Hint("apply haop.toml: haop up", "up"))
-        return replace(found, has_older_script=not any(line.startswith("script ") for line in printed))
+        return found
 
     def scan(self, arguments: Sequence[str]) -> Scan:
         """Scan archived WAL for the point where a recovery would stop, and for damage.
@@ -234,7 +231,7 @@ def concise_errors() -> Iterator[None]:
         if not before:
             raise
         if reason.startswith("unknown command: "):
-            raise _OlderScript from error
+            raise OlderScript from error
         kind = NotAtTarget if "there was no " in reason else HaopError  # psql does not pass the SQLSTATE on
         raise kind(reason, hint=error.hint) from error
 

@@ -11,6 +11,7 @@ from haop.errors import Refused
 # typer vendors click, so its exception classes are reachable only through typer's own.
 UsageError: Any = typer.BadParameter.__base__
 
+ANY_OPTION = "-*"
 _FOLDER = "name the folder of haop.toml and .env instead: haop -C DIR status"
 ONE_NODE = "for one node: haop restart NODE"
 _COLOUR = "to turn colours off: NO_COLOR=1 haop logs"
@@ -51,7 +52,8 @@ _OF_HAOP = {
 def hints(by_words: Mapping[str, str]) -> Callable[[F], F]:
     """Return a decorator that gives a command or a group hints for the options and subcommands that it lacks.
 
-    A key has one or more of them, with spaces in between. The key "" stands for a surplus argument.
+    A key has one or more of them, with spaces in between. The key "" stands for a surplus argument, and
+    `ANY_OPTION` for each option without another hint.
     """
 
     def declare(function: F) -> F:
@@ -87,7 +89,7 @@ def misuse(error: Any) -> Refused | None:
     if type(error) is UsageError:
         hint = _hint(ctx, "")
     elif (option := getattr(error, "option_name", None)) and option not in _options(ctx):
-        hint = _hint(ctx, option) or _general_hint(ctx, option)
+        hint = _hint(ctx, option) or _general_hint(ctx, option) or _hint(ctx, ANY_OPTION)
     return Refused(error.format_message(), hint=hint) if hint else None
 
 

@@ -30,20 +30,16 @@ def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
         errors = _ErrorSearch()
         has_file = given.has("-f", "--file")
         is_interactive = not has_file and os.isatty(0) and os.isatty(1)  # a pipe would delay errors past the prompt
-        is_compatible = cluster.project.spec.compatibility.psql_superuser
-        if is_compatible:
-            psql.require_safe_public(cluster, login.node)
-        elif login.is_superuser and ERR.is_terminal:
+        if login.is_superuser and ERR.is_terminal:
             ERR.print(_SCHEMA_REMARK, style="dim")
-        is_superuser = is_compatible or login.is_superuser
-        is_watched = has_file or not (is_interactive or is_superuser)
-        code = start(superuser=is_superuser, on_stderr=errors.feed if is_watched else None)
+        is_watched = has_file or not (is_interactive or login.is_superuser)
+        code = start(superuser=login.is_superuser, on_stderr=errors.feed if is_watched else None)
     if code and errors.is_incomplete:
         return Degraded.exit_code
-    if login.is_superuser and not is_compatible and code and not ERR.is_terminal:
+    if login.is_superuser and code and not ERR.is_terminal:
         ERR.print(_SCHEMA_REMARK)
     # Without ON_ERROR_STOP, a script with errors exits with 0.
-    if not is_superuser and (code if is_interactive else errors.is_denied):
+    if not login.is_superuser and (code if is_interactive else errors.is_denied):
         hint = f"haop psql connects as {login.role}; " + rights_hint(cluster, login.role, login.database)
         ERR.print(f"hint:  {hint}", markup=False, soft_wrap=True)
     return HaopError.exit_code if code else 0

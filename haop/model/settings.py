@@ -162,17 +162,14 @@ def load_settings(major: int) -> Mapping[str, str]:
     return {name: value for name, value in session_settings(major).items() if name not in OF_OUTPUT} | {**OF_VALUES}
 
 
-def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> Mapping[str, str]:
+def psql_settings(*, superuser: bool, login: str = SUPERUSER) -> Mapping[str, str]:
     """Return the settings of `haop psql`.
 
-    The superuser must name the schema of other roles' objects, except `public` if set.
-
-    pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
-    whose own role is a superuser is not another role.
+    The superuser must name the schema of other roles' objects. An application whose own role is a superuser is not
+    another role.
     """
-    search_path = "public" if public else ""
     role = "none" if login == SUPERUSER else SUPERUSER
-    return {"search_path": search_path, "role": role, "local_preload_libraries": ""} if superuser else {}
+    return {"search_path": "", "role": role, "local_preload_libraries": ""} if superuser else {}
 
 
 def libpq_options(settings: Mapping[str, str]) -> str:

@@ -47,7 +47,7 @@ def run(
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     if rights.needs_superuser:
-        session = {**settings.psql_settings(superuser=True, public=False), **_PARSING}
+        session = {**settings.psql_settings(superuser=True), **_PARSING}
         login = replace(cluster.accounts.admin, database=database, session=session)
     else:
         login = replace(cluster.accounts.declared(database, rights.owner), session=_PARSING)

@@ -110,29 +110,13 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
 
 
 def _with_sequences(cluster: Cluster, planned: Plan, request: ClusterRequest, operator: Operator) -> Plan:
-    """Return the plan with what becomes of the sequences; warn if they go back.
-
-    They keep their highest values by default. The former spelling asks at a terminal, and in a script takes them back.
-    """
-    if (keep := request.keeps_sequences) is False:
+    """Return the plan with what becomes of the sequences. Unless the operator declines, no id is issued twice."""
+    if request.keeps_sequences is False:
         return planned
-    found = sequences.survey(cluster, is_required=bool(keep))
-    if not request.is_former_spelling:
-        if found.problem:
-            operator.caution(f"the present sequences cannot be read ({found.problem}), so {sequences.SKIPPED}")
-        return replace(planned, keeps_sequences=bool(found.databases), skips_ids=bool(found.problem))
-    if found.problem:
-        operator.warn(
-            f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD
-        )
-    if not found.databases:
-        return planned
-    if keep is None and operator.can_answer and not (operator.assumes_yes or request.dry_run):
-        operator.announce(f"If the sequences go back too, {sequences.REISSUED}.")
-        keep = operator.agrees("Keep each sequence at its highest value?")
-    elif keep is None:
-        operator.warn(f"the sequences go back too: {sequences.REISSUED}", "to prevent that, add --keep-sequences")
-    return replace(planned, keeps_sequences=bool(keep))
+    survey = sequences.survey(cluster, is_required=bool(request.keeps_sequences))
+    if survey.problem:
+        operator.caution(f"the present sequences cannot be read ({survey.problem}), so {sequences.SKIPPED}")
+    return replace(planned, keeps_sequences=bool(survey.databases), skips_ids=bool(survey.problem))
 
 
 def _node_with_data(cluster: Cluster, observed: ClusterStatus) -> str | None:

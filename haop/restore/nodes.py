@@ -128,7 +128,9 @@ def plan(cluster: Cluster, request: NodesRequest, operator: Operator) -> tuple[N
     lines = [f"restore {summary}, in {'the offsite store' if is_in_store else local.folder}, {where}"]
     if spec.container:
         lines.append("any data that it has are moved into a volume")
-    return replace(request, source=source), [*lines, *[sequences.SKIPPED] * bool(request.skips_ids)]
+    if request.skips_ids:
+        lines.append(sequences.SKIPPED)
+    return replace(request, source=source), lines
 
 
 def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, hooks: Hooks) -> Restored:
@@ -148,15 +150,10 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
             outdated_files.warn(cluster.project, origin.configuration(), operator)
     report_remarks(recovery, checks, operator)
     hooks.after_recovery(recovery)
-    offers_skip = recovery.has_sequences and request.skips_ids is None
-    if offers_skip:
-        operator.warn(f"the lost data's sequences cannot be read: {sequences.REISSUED}", sequences.SKIP_AHEAD)
-    elif recovery.has_sequences:
+    if recovery.has_sequences:
         checks.note(sequences.SKIPPED if request.skips_ids else sequences.REISSUED)
 
     def announce(_: Cluster) -> None:
-        if offers_skip:
-            operator.remark("the command of the hint above, which skips ids ahead, works from here on")
         if checks.is_safe_to_start:
             operator.remark(WRITABLE)
 
@@ -164,7 +161,6 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
         cluster,
         operator,
         operator.consent,
-        prune=request.prune,
         accept_loss=request.source.accept_loss,
         on_writable=hooks.start_application or announce,
     )
@@ -208,7 +204,7 @@ def _restore_first_node(
                 node=node,
                 note=note_of_new_cluster(recovery),
                 command=replacement.FROM_BACKUP,
-                skips_ids=bool(request.skips_ids),
+                skips_ids=request.skips_ids,
             )
             install(recovery, destination, checks, operator, switch=switch)
     return recovery, origin

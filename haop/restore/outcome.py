@@ -65,7 +65,6 @@ class RestoreOutcome:
     restored: Sequence[str]
     remarks: Sequence[Remark] = ()
     next_step: str | None = None
-    is_former_spelling: bool = False
 
     def having(self, verdict: Verdict) -> list[Remark]:
         """Return the remarks with this verdict."""
@@ -78,9 +77,9 @@ class RestoreOutcome:
 
     @property
     def exit_code(self) -> int:
-        """3 if something is missing or unknown. A former spelling changes its code only if data may be wrong."""
+        """3 if something is missing or unknown. A copy replaces nothing, so there only if its data may be wrong."""
         is_wrong = self.having(Verdict.MISSING) or any(remark.check is Check.CHAIN for remark in self.remarks)
-        is_amiss = is_wrong if self.is_former_spelling else not self.is_complete
+        is_amiss = is_wrong if self.kind is Kind.COPY else not self.is_complete
         return Degraded.exit_code if is_amiss else 0
 
     @property

@@ -55,10 +55,10 @@ _SUBJECTS = {
 class Preflight:
     """The checks of one restore. What is missing or unknown is printed as a warning when a check finds it."""
 
-    def __init__(self, kind: Kind, operator: Operator, *, is_former_spelling: bool = False) -> None:
+    def __init__(self, kind: Kind, operator: Operator) -> None:
         self.kind = kind
         self.remarks: list[Remark] = []
-        self._operator, self._is_former_spelling = operator, is_former_spelling
+        self._operator = operator
         self._checked: set[Check] = set()
         self._acknowledged: set[Remark] = set()
         self._node = ""
@@ -89,13 +89,13 @@ class Preflight:
         """Check the planned recovery of a whole cluster, whose data go to `node` of `cluster`."""
         self._node = node
         self.check_backup(recovery)
-        if not self._is_former_spelling:  # there the recovery's own refusal keeps its exit code
+        if self.kind is not Kind.COPY:  # A copy's recovery checks the room itself, and fails with code 1.
             self.run(Check.ROOM, lambda: room.for_recovery(cluster, node, recovery))
         if self.kind is Kind.CLUSTER:
             self.run(Check.PUBLICATIONS, lambda: publications.of_lost_slots(cluster))
         if self.kind in {Kind.CLUSTER, Kind.FROM_BACKUP}:
             self.run(Check.DEPLOYMENT, lambda: deployment.of_cluster(cluster, recovery, self._operator))
-            uploads = snapshot.of_uploads(cluster, recovery, self.kind, is_former_spelling=self._is_former_spelling)
+            uploads = snapshot.of_uploads(cluster, recovery, self.kind)
             self.run(Check.SNAPSHOT, lambda: uploads)
 
     def check_backup(self, recovery: Recovery) -> None:
@@ -161,8 +161,8 @@ class Preflight:
         self._add(Remark(Verdict.NOTE, message, hint))
 
     def warned_of(self, remark: Remark) -> None:
-        """Record a doubt that the operator has read as a warning. A former spelling has always gone on with code 0."""
-        self._add(replace(remark, verdict=Verdict.NOTE) if self._is_former_spelling else remark)
+        """Record a doubt that the operator has read as a warning."""
+        self._add(remark)
 
     @property
     def is_amiss(self) -> bool:
@@ -177,13 +177,7 @@ class Preflight:
     def outcome(self, restored: Sequence[str], next_step: str | None = None) -> RestoreOutcome:
         """Return the outcome of the restore, which has brought back what `restored` describes."""
         skipped = [_unknown(each, "it was not checked") for each in sorted(REQUIRED[self.kind] - self._checked)]
-        return RestoreOutcome(
-            kind=self.kind,
-            restored=restored,
-            remarks=[*self.remarks, *skipped],
-            next_step=next_step,
-            is_former_spelling=self._is_former_spelling,
-        )
+        return RestoreOutcome(kind=self.kind, restored=restored, remarks=[*self.remarks, *skipped], next_step=next_step)
 
     def _report(self, remark: Remark) -> None:
         if remark.verdict is not Verdict.NOTE and remark not in self.remarks:

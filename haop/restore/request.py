@@ -1,4 +1,4 @@
-"""What an operator asks a restore for. The commands and their former spellings build the same requests. Pure."""
+"""What an operator asks a restore for. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -23,8 +23,6 @@ class Source:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Request:
     dry_run: bool = False
-    # Scripts rely on such a spelling: with --yes it gets no new question, and only an observed danger is refused.
-    is_former_spelling: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +89,7 @@ class ClusterRequest(_Request):
 
     source: Source
     has_target: bool = True  # else `source` has the latest state, which may replace no data
-    keeps_sequences: bool | None = None  # None: the operator has not said
+    keeps_sequences: bool | None = None  # None: keep them if they can be read
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,8 +97,7 @@ class NodesRequest(_Request):
     """Restore a cluster whose nodes have lost their data."""
 
     source: Source
-    skips_ids: bool | None = None  # None: the operator has not said
-    prune: bool = False
+    skips_ids: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

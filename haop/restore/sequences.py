@@ -21,13 +21,6 @@ from haop.model.text import one_line
 from haop.system.progress import Progress
 
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
-# last_value is NULL until a new or restarted sequence is used. A short sequence keeps half of its remaining numbers.
-_ADVANCE = (
-    "SELECT setval(name, at + least(100000, div(max_value::numeric - at, 2))::bigint) "
-    "FROM (SELECT name, max_value, coalesce(last_value, nextval(name)) AS at "
-    "FROM pg_sequences, format('%I.%I', schemaname, sequencename) AS name WHERE increment_by > 0 AND NOT cycle) AS s"
-)
-SKIP_AHEAD = f'to skip ahead afterwards, in each database: haop psql --superuser -c "{_ADVANCE}"'
 
 _NOT_KEPT = "cannot keep the sequences, so nothing was changed"
 _NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"

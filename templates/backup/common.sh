@@ -37,7 +37,6 @@ is_recent() {  # a file, minutes
 
 # Prints the metadata files of a repository, as haop/backup/repository.py parses them.
 print_catalogue() {  # its folder
-    echo 'format 3'
     for file in "$1"/backups/*.info "$1"/backups/*.keep "$1"/backups/*.left "$1"/backups/*.unusable "$1"/wal/*.history \
         "$1/points" "$1/undone" "$1/damaged" "$1/drilled" "$1/tried" "$1/unsound" "$1/suspect" "$1/periodic" \
         "$1/gaps" "$1/segment_size" "$1/version" "$1/ended"; do

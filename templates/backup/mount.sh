@@ -15,7 +15,7 @@ mount_of_repository() {
         END { print found }' /proc/self/mountinfo 2>/dev/null || true
 }
 
-remember_mount() {  # not on a full disk, nor in a container of an earlier release
+remember_mount() {  # not on a full disk
     mounted=$(printf '%s\n' "$HAOP_REPOSITORY" "$(mount_of_repository)")
     if [ "$(cat "$mount_record" 2>/dev/null)" = "$mounted" ]; then return; fi
     { printf '%s\n' "$mounted" >"$mount_record" && sync "$mount_record"; } 2>/dev/null || true

@@ -382,7 +382,7 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
-    if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older release passes no SQL
+    repair_indexes "$2" "$3"
     describe_data
     if [ "${4:-}" ]; then access "$4" || true; fi  # The caller reports a missing line.
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions

@@ -116,7 +116,7 @@ def test_position_without_a_commit_is_refused(shared, haop):
         ("FF/0", "list the commits"),
         ("yesterday", "cannot read 'yesterday'"),
     ):
-        done = run(haop, shared, "restore", "--before", position, "--accept-loss")
+        done = run(haop, shared, "restore", "cluster", "--before", position, "--accept-loss")
         assert (done.code, problem in done.err) == (2, True), done
     assert 31 in rows(shared)
 
@@ -156,7 +156,7 @@ def test_table_that_a_prepared_transaction_dropped(shared, haop):
     query(shared, "BEGIN; DROP TABLE orders; PREPARE TRANSACTION 'it''s two-phase'")
     commit = record_of(shared, "COMMIT PREPARED 'it''s two-phase'", "COMMIT_PREPARED")
     query(shared, "ROLLBACK PREPARED 'limit'", "postgres")
-    done = run(haop, shared, "restore", "--table", "public.orders", "--before", commit)
+    done = run(haop, shared, "restore", "table", "--sql-only", "public.orders", "--before", commit)
     assert (done.code, ".orders has 7 rows" in done.out) == (0, True), done
 
 
@@ -178,20 +178,20 @@ def test_commit_that_a_restore_has_undone(shared, haop):
     switch_wal(shared)
     write(shared, 70, 70)
     expected, first, second = rows(shared), insert(shared, 71), insert(shared, 72)
-    done = run(haop, shared, "restore", "--before", first.lsn)
+    done = run(haop, shared, "restore", "cluster", "--before", first.lsn)
     assert (done.code, rows(shared)) == (0, expected), done
-    done = run(haop, shared, "restore", "--before", second.lsn)
+    done = run(haop, shared, "restore", "cluster", "--before", second.lsn)
     assert (done.code, f"--before {second} (undone by the restore of" in done.err) == (2, True), done
     assert restored_rows(shared, Target(before=second)) == expected | {71}
 
 
 @on_newest
-def test_older_script_is_refused_until_up(shared, haop):
+def test_restore_replaces_an_older_script(shared, haop):
     files = applied.read_folder(shared.project.stack)
-    older = {**files, "backup.sh": files["backup.sh"].replace(b"| records |", b"|")}
-    applied.publish(shared.project.dot_haop / "applied/stack", older)
-    arguments = ("restore", "--dry-run", "--before", insert(shared, 80))
-    done = run(haop, shared, *arguments)
+    older = files["backup.sh"].replace(b"| records |", b"|").replace(b" | print_script_format)", b")")
+    applied.publish(shared.project.dot_haop / "applied/stack", {**files, "backup.sh": older})
+    commit = insert(shared, 80)
+    done = run(haop, shared, "restore", "cluster", "--dry-run", "--before", commit)
     assert (done.code, "script of an older haop" in done.err, "haop up" in done.err) == (2, True, True), done
-    run(haop, shared, "up")
-    assert run(haop, shared, *arguments).code == 0
+    done = run(haop, shared, "restore", "table", "ledger", "--sql-only", "--before", commit)
+    assert (done.code, "older haop" in done.err) == (0, False), done

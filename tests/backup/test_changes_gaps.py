@@ -476,7 +476,7 @@ def test_a_restore_marks_undone_commits_and_a_stopped_cluster_is_listed(shared, 
     since, folder = time_between_commits(), str(shared.project.root)
     run(shared, "DROP TABLE public.first", "DROP TABLE public.second")
     mistake = find(shared, since)[0][1]
-    assert haop("-C", folder, "restore", "--before", str(mistake.commit), "--yes").code == 0
+    assert haop("-C", folder, "restore", "cluster", "--before", str(mistake.commit), "--yes").code == 0
     run(shared, "DROP TABLE public.third")
     expected = [("first", False), ("second", True), ("third", False)]
 

@@ -219,7 +219,7 @@ def test_rebuild_from_backup_clones_primary_if_wal_is_corrupt(shared, haop):
     assert shared.engine.observe().streams(standby)
 
 
-def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
+def test_restore_of_lost_nodes_works_around_corrupt_backup_and_wal(runtime, haop):
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take_backup(cluster)
@@ -237,9 +237,9 @@ def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
         truncate_half(next(repository(cluster).glob(f"backups/{newest}/base.tar.*")))
 
         for target in ((), ("--to-time", time_between_commits().isoformat())):
-            done = run(haop, cluster, "up", "--from-backup", "--yes", *target)
+            done = run(haop, cluster, "restore", "cluster", "--yes", *target)
             assert (done.code, f"{name} is damaged" in done.err, "--accept-loss" in done.err) == (2, True, True), done
-        done = run(haop, cluster, "up", "--from-backup", "--to-time", wanted.isoformat(), "--yes")
+        done = run(haop, cluster, "restore", "cluster", "--to-time", wanted.isoformat(), "--yes")
         again = Cluster.of(cluster.project)
         assert_outcome(done, again, backup_disk(again))
         assert rows(again) == {*range(1, 21)}

@@ -41,7 +41,7 @@ def lose_some_wal(operator):
     operator.order(-3)
     await_compressed(operator.cluster, lost).unlink()
     assert lost in operator.follow("backup verify", code=3)
-    assert "--accept-loss" in operator.type("restore", "--latest", code=2)
+    assert "--accept-loss" in operator.type("restore", "cluster", "--latest", code=2)
     operator.follow("restore cluster --latest --accept-loss", answer="shop")
     assert orders(operator.cluster) == [1, 2]
 
@@ -129,7 +129,7 @@ def lose_the_cluster(operator):
     operator.note_the_time()
     operator.order(-8)
     operator.lose_all_nodes()
-    operator.type("up", "--from-backup", "--line", "original", "--to-time", operator.values[TIME])
+    operator.type("restore", "cluster", "--line", "original", "--to-time", operator.values[TIME])
     assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6, 7]
 
 

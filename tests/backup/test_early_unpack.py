@@ -23,7 +23,7 @@ _DIGEST = "SELECT md5(string_agg(md5(bytes), '' ORDER BY md5(bytes))) FROM noise
 
 @pytest.mark.runtimes("local")
 def test_early_copy_is_used_only_if_it_is_whole_and_never_left_behind(shop, store, haop):
-    restore = ("-C", str(shop.project.root), "up", "--from-backup", "--line", "original", "--yes")
+    restore = ("-C", str(shop.project.root), "restore", "cluster", "--line", "original", "--yes")
     data = Path(support.sql(shop, "db1", "SHOW data_directory")[0][0])
     home = data.parents[1]
 

@@ -91,7 +91,7 @@ def test_a_restore_needs_no_write_to_the_repository(runtime, haop):
             assert {path: path.read_bytes() for path in small} == small
             (home / "segment_size").write_bytes(b"")  # a full disk left the file empty in format 2
             subprocess.run(("mount", "-o", "remount,ro", home), check=True)
-            done = haop(*where, "up", "--from-backup", "--yes")
+            done = haop(*where, "restore", "cluster", "--yes")
             assert (done.code, rows(Cluster.of(cluster.project))) == (3, {*range(1, 21)}), done
 
 
@@ -104,7 +104,7 @@ def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, h
             write(cluster, 1, 10)
             take_backup(cluster)
             fill(cluster, "db1")
-            done = haop("-C", str(cluster.project.root), "restore", "--latest", "--yes")
+            done = haop("-C", str(cluster.project.root), "restore", "cluster", "--latest", "--yes")
             assert (done.code, "free some space" in done.err) == (1, True), done.err
             remove_filler(cluster, "db1")
             up(cluster, Quiet())  # the primary exits if it needed a new segment meanwhile

@@ -32,7 +32,7 @@ def restore_leftovers(cluster: Cluster) -> str:
     return left + "".join(line for line in support.processes_in(cluster.project.root) if ".restored" in line)
 
 
-RESTORE, DRILL = ("restore", "--latest"), ("drill", "restore")
+RESTORE, DRILL = ("restore", "cluster", "--latest"), ("drill", "restore")
 POINTS = {
     "restore_recovering": (RESTORE, "during haop.backup.service.BackupService.run_isolated", signal.SIGKILL),
     "restore_history_ended": (RESTORE, "before stop all nodes", signal.SIGKILL),
@@ -58,12 +58,12 @@ def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(
     assert not support.streaming(shared).data.has_file(primary, PurePosixPath("of-the-old-data"))
 
 
-def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
+def test_hints_create_no_empty_cluster_after_a_killed_restore_of_lost_nodes(shared):
     where = ("-C", str(shared.project.root))
     await_archived(shared)
     before = rows_of(shared)
     down(shared, support.Quiet(), volumes=True, report=lambda _: None)
-    interrupt((*where, "up", "--from-backup", "--yes"), "after haop.core.state.records.replacement.begin")
+    interrupt((*where, "restore", "cluster", "--yes"), "after haop.core.state.records.replacement.begin")
     assert follow_hints(shared.project.root)[-1] == "restore cluster --yes"
     assert rows_of(shared) == before
 

@@ -114,7 +114,7 @@ class Database:
         point = uuid.uuid4().hex
         assert self.haop("-C", "shop", "restore-point", point).returncode == 0
         self.sql(f"SET search_path = public; {mistake}")
-        done = self.haop("-C", "shop", "restore", "--to-name", point, "-d", self.name, *options)
+        done = self.haop("-C", "shop", "restore", "table", "--sql-only", "--to-name", point, "-d", self.name, *options)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -162,13 +162,13 @@ def new_database(cluster: Cluster, name: str, owner: str) -> Database:
 def test_tables_and_partitions_return_with_an_equal_dump(shop: Database) -> None:
     shop.create(SHOP)
     mistake = f"DROP TABLE orders, {ODD} CASCADE; DROP FUNCTION audit; INSERT INTO customers VALUES (2)"
-    printed = shop.assert_returns_whole(mistake, "--table", ODD, "--table", "orders")
+    printed = shop.assert_returns_whole(mistake, ODD, "orders")
     assert re.search(r"\n  haop -C shop psql -f shop/.haop/restores/restored_\w+\.sql\n$", printed)
     assert "already moved back" in shop.move_back(printed)
     assert shop.sql("TABLE public.again") == [(2, 2)]
     assert shop.sql("INSERT INTO public.orders DEFAULT VALUES RETURNING id > 2, n > 3, number") == [(True, True, 3)]
-    shop.assert_returns_whole("DROP TABLE events_1 CASCADE", "--table", "events_1")
-    shop.assert_returns_whole("DROP TABLE events CASCADE", "--table", "events")
+    shop.assert_returns_whole("DROP TABLE events_1 CASCADE", "events_1")
+    shop.assert_returns_whole("DROP TABLE events CASCADE", "events")
 
 
 @on_newest
@@ -189,7 +189,7 @@ def test_schema_returns_to_an_owner_without_password(shared: Cluster) -> None:
 def test_superuser_gets_its_own_objects_but_no_code_of_lesser_roles(shared: Cluster) -> None:
     wiki = new_database(shared, "wiki", "postgres")
     wiki.create(SHOP)
-    wiki.assert_returns_whole("DROP TABLE orders CASCADE", "--table", "orders")
+    wiki.assert_returns_whole("DROP TABLE orders CASCADE", "orders")
     wiki.create(
         f"""
         {AS_CLERK_ONLY}; ALTER FUNCTION as_clerk OWNER TO clerk; ALTER FUNCTION audit OWNER TO clerk;
@@ -198,7 +198,7 @@ def test_superuser_gets_its_own_objects_but_no_code_of_lesser_roles(shared: Clus
         ALTER POLICY few ON orders USING (as_clerk() = 1);
         ALTER VIEW grouped OWNER TO clerk; ALTER TABLE {ODD} OWNER TO clerk; ALTER TABLE remarks ADD copy orders"""
     )
-    printed = wiki.restore("DROP TABLE orders CASCADE", "--table", "orders")
+    printed = wiki.restore("DROP TABLE orders CASCADE", "orders")
     assert re.findall("not restored: (.*)", printed) == [
         "columns of other tables: public.remarks.copy",
         "dependent views: public.grouped, public.mixed",
@@ -219,7 +219,7 @@ def test_former_owner_gets_the_table_unless_the_loader_has_changed_it(shop: Data
         CREATE MATERIALIZED VIEW filed AS SELECT as_clerk() FROM files"""
     )
     before = shop.dump()
-    printed = shop.restore("DROP TABLE files CASCADE; DROP TYPE span", "--table", "files")
+    printed = shop.restore("DROP TABLE files CASCADE; DROP TYPE span", "files")
     restored = printed.split()[0]
     shop.create(f"ALTER TABLE {restored} ALTER parent SET DEFAULT 1")
     assert "has changed since the restore" in shop.move_back(printed, code=1)
@@ -243,7 +243,7 @@ def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) 
     mistake = """
         DROP TABLE guests, rooms CASCADE; DROP ROLE temp; ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet';
         CREATE VIEW taken AS SELECT 1"""
-    printed = shop.restore(mistake, "--table", "guests")
+    printed = shop.restore(mistake, "guests")
     assert re.findall("not restored: (.*)", printed) == [
         "dependent views: public.above, public.calm, public.taken",
         "foreign keys: guests_room_fkey on public.guests",
@@ -261,9 +261,7 @@ def test_policy_of_a_renamed_table_is_listed(shop: Database) -> None:
         CREATE POLICY own ON memos AS RESTRICTIVE USING (member IN (TABLE members));
         CREATE POLICY own ON drafts AS RESTRICTIVE USING (member IN (TABLE members))"""
     )
-    printed = shop.restore(
-        "DROP TABLE members, drafts CASCADE; ALTER TABLE memos RENAME TO letters", "--table", "members"
-    )
+    printed = shop.restore("DROP TABLE members, drafts CASCADE; ALTER TABLE memos RENAME TO letters", "members")
     assert re.findall("not restored: (.*)", printed) == ["policies: own on public.memos"]
     shop.move_back(printed)
 
@@ -278,7 +276,7 @@ def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> 
         CREATE TABLE visits_1 PARTITION OF visits DEFAULT"""
     )
     before = shop.dump()
-    printed = shop.haop("-C", "shop", "restore", "--latest", "-d", shop.name, "--table", "users").stdout
+    printed = shop.haop("-C", "shop", "restore", "table", "--sql-only", "--latest", "-d", shop.name, "users").stdout
     assert ("Next, to replace public.users, run DROP TABLE" in printed, "not restored" in printed) == (True, False)
     assert "the name is taken" in shop.move_back(printed, code=1)
     shop.create("DROP TABLE users CASCADE; CREATE TABLE names ()")
@@ -312,7 +310,7 @@ def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database)
         ("DROP TABLE goods CASCADE; CREATE TABLE goods (id int PRIMARY KEY)", "goods", "to replace", ".sql"),
         ("DROP TABLE goods; CREATE TABLE goods AS SELECT 1 AS id", "goods", "copy the rows that you need", ".sql"),
     ):
-        printed = shop.restore(mistake, "--table", table)
+        printed = shop.restore(mistake, table)
         (line,) = re.findall("Next.*", printed)
         assert line.startswith(f"Next, {step}"), printed
         assert end in printed.splitlines()[-1]
@@ -337,7 +335,7 @@ def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: 
 def test_move_by_hand_is_completed_without_stalling_writes(shop: Database) -> None:
     shop.create("CREATE TABLE teams (id serial PRIMARY KEY); CREATE TABLE players (team int REFERENCES teams)")
     before = shop.dump()
-    printed = shop.restore("DROP TABLE players", "--table", "players")
+    printed = shop.restore("DROP TABLE players", "players")
     shop.create(f"ALTER TABLE {printed.partition(' ')[0]} SET SCHEMA public")
     login = shop.cluster.accounts.application
     with ThreadPoolExecutor() as pool, support.connect(shop.cluster, "db1", login) as link, link.transaction():
@@ -362,8 +360,8 @@ def test_lists_of_varchar_keep_their_spelling(shop: Database) -> None:
         CREATE VIEW due AS SELECT '{text}' AS text FROM jobs WHERE state IN ('a', 'b');
         CREATE POLICY due ON jobs USING (state IN ('a', 'b'))"""
     )
-    shop.assert_returns_whole('DROP TABLE "job\'s"', "--table", '"job\'s"')
-    shop.assert_returns_whole("DROP TABLE jobs CASCADE; DROP FUNCTION sample", "--table", "jobs")
+    shop.assert_returns_whole('DROP TABLE "job\'s"', '"job\'s"')
+    shop.assert_returns_whole("DROP TABLE jobs CASCADE; DROP FUNCTION sample", "jobs")
 
 
 @on_newest
@@ -377,7 +375,7 @@ def test_enum_with_added_values_is_reused(shop: Database) -> None:
     mistake = """
         DROP TABLE shirts CASCADE; ALTER TYPE size ADD VALUE 'm' BEFORE 'l'; ALTER TYPE size ADD VALUE 'xl';
         DROP TYPE side; CREATE TYPE side AS ENUM ('out', 'in')"""
-    printed = shop.restore(mistake, "--table", "shirts")
+    printed = shop.restore(mistake, "shirts")
     assert re.findall("also restored: (.*)", printed) == ["type public.side"]
     shop.move_back(printed)
     shop.create("INSERT INTO shirts VALUES ('m')")
@@ -395,7 +393,7 @@ def test_definitions_with_invalid_bytes_are_listed(shared: Cluster) -> None:
         CREATE VIEW latin AS SELECT FROM menu WHERE dish = E'caf\xe9';
         CREATE VIEW utf AS SELECT FROM menu WHERE dish = 'café'"""
     )
-    printed = legacy.restore("DROP TABLE menu CASCADE", "--table", "menu")
+    printed = legacy.restore("DROP TABLE menu CASCADE", "menu")
     assert re.findall("not restored: (.*)", printed) == ["dependent views: public.latin"]
     legacy.move_back(printed)
     assert legacy.sql("SELECT count(*) FROM pg_trigger") == [(1,)]
@@ -420,10 +418,10 @@ def test_functions_and_operators_are_found_in_a_safe_search_path(shop: Database)
         CREATE EVENT TRIGGER log ON ddl_command_end EXECUTE FUNCTION public.log()"""
     )
     try:
-        shop.assert_returns_whole("DROP TABLE essays CASCADE", "--table", "essays")
+        shop.assert_returns_whole("DROP TABLE essays CASCADE", "essays")
     finally:
         shop.sql("DROP EVENT TRIGGER log")
-    printed = shop.restore("DROP TABLE essays CASCADE; GRANT CREATE ON SCHEMA addons TO PUBLIC", "--table", "essays")
+    printed = shop.restore("DROP TABLE essays CASCADE; GRANT CREATE ON SCHEMA addons TO PUBLIC", "essays")
     assert re.findall("not restored: (.*)", printed) == ["dependent views: public.signed"]
 
 
@@ -435,5 +433,5 @@ def test_named_role_moves_its_table_back(shop: Database) -> None:
     up(Cluster.of(load_folder(shop.cluster.project.root)), Quiet())
     shop.sql("GRANT CONNECT, CREATE ON DATABASE shop TO reports; CREATE SCHEMA reports AUTHORIZATION reports")
     replace(shop, role="reports").create("CREATE TABLE reports.a (n serial); CREATE VIEW reports.b AS TABLE reports.a")
-    printed = shop.assert_returns_whole("DROP TABLE reports.a CASCADE", "--table", "reports.a", "-U", "reports")
+    printed = shop.assert_returns_whole("DROP TABLE reports.a CASCADE", "reports.a", "-U", "reports")
     assert " psql -U reports -d shop -f " in printed

@@ -56,7 +56,7 @@ def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop
     sync_offsite(shop)
     lose_all_disks(haop, shop)
     snapshot.rename(place)
-    haop(*where, "up", "--from-backup", "--yes")
+    haop(*where, "restore", "cluster", "--yes")
     assert rows(shop) == {*range(1, 11)}
     assert "the offsite store has later commits" in caplog.text
     sync_offsite(shop)
@@ -82,7 +82,7 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
 
     (line,) = json.loads(haop(*where, "backup", "list", "--offsite", "--json").out)["lines"]
     assert (line["backups"][-1]["id"], [each["name"] for each in line["restore_points"]]) == (newest, ["good"])
-    done = haop(*where, "up", "--from-backup", "--to-name", "good", "--yes")
+    done = haop(*where, "restore", "cluster", "--to-name", "good", "--yes")
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 31)}
@@ -146,7 +146,7 @@ def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     sync_offsite(shop)
     before = store.contents(store_path(shop))
     with second_project(shop, repository(shop).with_name("second-backups")) as rehearsal:
-        haop("-C", str(rehearsal.project.root), "up", "--from-backup", "--yes")
+        haop("-C", str(rehearsal.project.root), "restore", "cluster", "--yes")
         write(rehearsal, -1, -1)
         switch_wal(rehearsal)
         take_backup(rehearsal)
@@ -159,10 +159,10 @@ def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     assert "offsite-second-writer" in {finding.code for finding in status.observe(shop).findings}
 
     lose_all_disks(haop, shop)
-    done = haop(*where, "up", "--from-backup", "--yes")  # a stray write on a returned machine looks the same
+    done = haop(*where, "restore", "cluster", "--yes")  # a stray write on a returned machine looks the same
     assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
     assert "--line original" in done.err
-    done = haop(*where, "up", "--from-backup", "--line", "original", "--yes")
+    done = haop(*where, "restore", "cluster", "--line", "original", "--yes")
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 21)}
@@ -202,7 +202,7 @@ def test_encrypted_store_gives_a_copy_and_a_restore_the_state_before_a_commit(sh
         files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
         assert [path for path in files if KEY.encode() in path.read_bytes()] == []
         assert not (copy.project.dot_haop / "fetched").exists()
-    done = haop(*where, "up", "--from-backup", "--before", first, "--yes")
+    done = haop(*where, "restore", "cluster", "--before", first, "--yes")
     assert rows(Cluster.of(shop.project)) == {*range(1, 11)}, done
 
 

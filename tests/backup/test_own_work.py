@@ -93,7 +93,7 @@ def test_an_undo_is_labelled_and_its_scratch_tables_are_not_listed(shared):
     assert listed(shop, since, "--table", "audit") == []
     repair = changes[1]["commit"]
     assert f"{repair} is haop's own undo" in shop.refusal(f"{repair}..{later}")
-    assert f"{repair} is haop's own undo" in shop.haop("restore", "--undo", repair, "--dry-run")
+    assert f"{repair} is haop's own undo" in shop.haop("undo", "--sql-only", repair, "--dry-run")
 
 
 def test_a_refused_undo_and_a_move_back_leave_no_mistake(shared):
@@ -107,7 +107,7 @@ def test_a_refused_undo_and_a_move_back_leave_no_mistake(shared):
     since = datetime.now(UTC)
     postpone_periodic_names(shared)
     assert "did not have the column new of today's key" in shop.refusal(mistake)
-    Prepared(shop, shop.haop("restore", "--table", "tags", "--before", drop)).run()
+    Prepared(shop, shop.haop("restore", "table", "--sql-only", "tags", "--before", drop)).run()
     assert listed(shop, since) == []
 
 

@@ -31,7 +31,7 @@ def test_monthly_backup_outlives_the_machine_and_then_expires(shop, store, haop)
         run("down", "--volumes", "--yes")
         shutil.rmtree(home)
         home.mkdir()
-        run("up", "--from-backup", "--yes", *target)
+        run("restore", "cluster", "--yes", *target)
 
     def monthly(listed):
         return [(each["id"], each["later_wal"]) for each in listed["backups"] if each["monthly"]]

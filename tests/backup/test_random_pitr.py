@@ -134,7 +134,7 @@ class History:
 
     def restore(self):
         wanted, before = self.rng.choice(self.moments), self.state()
-        done = self.run("restore", "--to-time", wanted.time.isoformat(), "--yes")
+        done = self.run("restore", "cluster", "--to-time", wanted.time.isoformat(), "--yes")
         if done.code == 2:
             self.assert_refusal_has_cause(wanted, done.err)
             assert self.state() == before

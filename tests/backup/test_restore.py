@@ -1,4 +1,4 @@
-"""`haop restore` of a whole cluster, and `haop up --from-backup` after the loss of all nodes."""
+"""`haop restore cluster`: of a cluster that runs, and after the loss of all nodes."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -42,14 +42,14 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     for arguments, code, message in (
         (("restore", "cluster", "--yes"), 2, "restore to which moment?"),
         (("restore", "cluster", "--latest", "--line", "original"), 2, "only for a cluster whose nodes have lost"),
-        (("restore", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
-        (("restore", "--to-time", "some day"), 2, "--to-time: expected a moment"),
-        (("restore", "--to-time", "2001-01-01"), 2, "possible: 20"),
-        (("restore", "--to-lsn", "0/1000"), 2, "possible: 20"),
-        (("restore", "--to-lsn", "FF/0"), 2, "possible: 20"),
-        (("restore", "--to-name", "unknown"), 2, "there is no restore point 'unknown'"),
-        (("restore", "--latest"), 2, "not a terminal"),
-        (("restore", "--to-time", ""), 2, "restore to which moment?"),
+        (("restore", "cluster", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
+        (("restore", "cluster", "--to-time", "some day"), 2, "--to-time: expected a moment"),
+        (("restore", "cluster", "--to-time", "2001-01-01"), 2, "possible: 20"),
+        (("restore", "cluster", "--to-lsn", "0/1000"), 2, "possible: 20"),
+        (("restore", "cluster", "--to-lsn", "FF/0"), 2, "possible: 20"),
+        (("restore", "cluster", "--to-name", "unknown"), 2, "there is no restore point 'unknown'"),
+        (("restore", "cluster", "--latest"), 2, "not a terminal"),
+        (("restore", "cluster", "--to-time", ""), 2, "restore to which moment?"),
         (("restore-point", "a b"), 2, "letters, digits"),
         (("backup", "keep", "20010101T000000Z"), 1, "there is no backup 20010101T000000Z"),
     ):
@@ -64,10 +64,10 @@ def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0
     write(shared, 50, 60)
-    plan = haop(*where, "restore", "--to-name", "good", "--dry-run")
+    plan = haop(*where, "restore", "cluster", "--to-name", "good", "--dry-run")
     assert (plan.code, "clone the other nodes again" in plan.out) == (0, True)
     assert (50,) in query(shared, "SELECT id FROM ledger")
-    done = haop(*where, "restore", "--to-name", "good", "--yes")
+    done = haop(*where, "restore", "cluster", "--to-name", "good", "--yes")
     assert_outcome(done, shared, backup_disk(shared))
     assert query(shared, "SELECT count(*) FROM ledger") == [(10,)]
     write(shared, 70, 70)
@@ -119,16 +119,16 @@ def test_restore_to_later_target_after_an_earlier_one(shared: Cluster, haop: Hao
     assert haop(*where, "restore-point", "late").code == 0
     segment()
     write(shared, 1003, 1003)
-    assert_outcome(haop(*where, "restore", "--to-time", early, "--yes"), shared, backup_disk(shared))
+    assert_outcome(haop(*where, "restore", "cluster", "--to-time", early, "--yes"), shared, backup_disk(shared))
     write(shared, 1004, 1004)
     await_archived(shared)
     assert {1001, 1004} == {row for row in restored_rows(shared, Target()) if row > 1000}
     assert query(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1004,)]
-    done = haop(*where, "restore", "--table", "ledger", "--to-time", late)
+    done = haop(*where, "restore", "table", "--sql-only", "ledger", "--to-time", late)
     assert done.code == 0, done.err
     schema = done.out.split(".")[0]
     assert query(shared, f"SELECT id FROM {schema}.ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
-    done = haop(*where, "restore", "--to-name", "late", "--yes")
+    done = haop(*where, "restore", "cluster", "--to-name", "late", "--yes")
     assert_outcome(done, shared, backup_disk(shared))
     assert query(shared, "SELECT id FROM ledger WHERE id > 1000 ORDER BY 1") == [(1001,), (1002,)]
     write(shared, 1005, 1005)
@@ -155,21 +155,21 @@ def test_standby_is_rebuilt_from_backup(shared: Cluster, haop: Haop) -> None:
     )
 
 
-def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
+def test_restore_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
     with archived(runtime) as cluster:
         write(cluster, 1, 10)
         take_backup(cluster)
         write(cluster, 11, 20)
         await_archived(cluster)
         where = ("-C", str(cluster.project.root))
-        refused = haop(*where, "up", "--from-backup")
-        assert (refused.code, "db1 and db2 already have data" in refused.err) == (2, True)
+        refused = haop(*where, "restore", "cluster")
+        assert (refused.code, "restore to which moment?" in refused.err) == (2, True)
         assert haop(*where, "down", "--volumes", "--yes").code == 0
         plain_up = haop(*where, "up", "--yes")
         assert (plain_up.code, "haop restore cluster" in plain_up.err) == (2, True)
         env = cluster.project.root / ".env"
         env.write_text(re.sub(r"(?m)^POSTGRES_PASSWORD=.*$", "POSTGRES_PASSWORD=another", env.read_text()))
-        done = haop(*where, "up", "--from-backup", "--yes")
+        done = haop(*where, "restore", "cluster", "--yes")
         assert done.err.index(WRITABLE) < done.err.index("clone db2")
         again = Cluster.of(cluster.project)
         assert_outcome(done, again, backup_disk(again))

@@ -1,7 +1,5 @@
 """Each restore of a whole cluster names what the operator would not expect of the restored data."""
 
-import re
-import shlex
 import sys
 
 from tests import support, terminal
@@ -30,10 +28,12 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         take_backup(shop)
         await_archived(shop)
         warning = "unlogged tables are empty after a restore: shop.public.baskets"
-        assert warning in haop(*where, "restore", "--latest", "--dry-run").err
+        assert warning in haop(*where, "restore", "cluster", "--latest", "--dry-run").err
 
-        answers = {"Keep each sequence": "y", "To continue, type": "no"}
-        screen = terminal.run(f"{sys.executable} -m haop restore --latest", shop.project.root, answers=answers, code=2)
+        answers = {"To continue, type": "no"}
+        screen = terminal.run(
+            f"{sys.executable} -m haop restore cluster --latest", shop.project.root, answers=answers, code=2
+        )
         assert "the sequences keep their highest values" in " ".join(screen.split())
 
         done = haop(*where, "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
@@ -43,12 +43,9 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
             assert "rebuilt 1 index: public.words_word_key" in done.out
 
         assert haop(*where, "down", "--volumes", "--yes").code == 0
-        done = haop(*where, "up", "--from-backup", "--yes")
+        done = haop(*where, "restore", "cluster", "--yes")
         assert (done.code, warning in done.err, f"note: {warning}" in done.out) == (0, True, True), done
         assert support.sql(shop, "db1", "TABLE public.baskets", database="shop") == []
 
-        assert "will be issued again" in done.err
-        support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop")
-        assert haop(*where, *shlex.split(re.search("haop (psql .*)", done.err)[1])).code == 0
         for name, number in AFTER_THE_SKIP.items():
             assert support.sql(shop, "db1", f"SELECT nextval('public.{name}')", database="shop") == [(number,)]

@@ -48,7 +48,7 @@ def test_doctor_warns_of_ambiguous_keep(folder, haop):
 
 
 @pytest.mark.quick
-def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
+def test_salvage_remove_refuses_an_age_that_may_be_months(folder, haop):
     kept = support.make_project(folder / "shop").project.dot_haop / "salvage" / "db1-old"
     kept.mkdir(parents=True)
     meta = {"node": "db1", "timeline": 2, "from_lsn": "0/1", "to_lsn": "0/2", "kept_at": "20200101T000000Z"}
@@ -56,8 +56,8 @@ def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
     assert haop("-C", "shop", "salvage", "remove", "--older", "600mo", "--yes").code == 0
     assert kept.exists()
     done = haop("-C", "shop", "salvage", "remove", "--older", "600m", "--yes")
-    assert (done.code, kept.exists()) == (0, False)
-    assert "600m means 600 minutes" in done.err
+    assert (done.code, kept.exists()) == (2, True)
+    assert "600min or 600mo" in done.err
 
 
 @pytest.mark.quick

@@ -45,12 +45,12 @@ def second_writers(cluster):
 
 def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
     with second_project(shop) as rehearsal:
-        done = run(haop, rehearsal, "up", "--from-backup", "--yes")
+        done = run(haop, rehearsal, "restore", "cluster", "--yes")
         assert (done.code, "a running cluster writes to" in done.err, "haop copy" in done.err) == (2, True, True), done
 
         # While production is stopped, a rehearsal is indistinguishable from a disaster recovery.
         assert run(haop, shop, "down").code == 0
-        assert run(haop, rehearsal, "up", "--from-backup", "--yes").code == 0
+        assert run(haop, rehearsal, "restore", "cluster", "--yes").code == 0
         write(rehearsal, -1, -1)
         switch_wal(rehearsal)
         take_backup(rehearsal)
@@ -74,9 +74,9 @@ def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
             waiting_for="the rehearsal to stop archiving",
         )
         assert "archives nothing" in finding.message
-    done = run(haop, shop, "up", "--from-backup")
+    done = run(haop, shop, "restore", "cluster")
     assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
-    run(haop, shop, "up", "--from-backup", "--line", "original", "--yes")
+    run(haop, shop, "restore", "cluster", "--line", "original", "--yes")
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}
 
 

@@ -53,10 +53,10 @@ def test_sequences_keep_their_highest_values_while_the_application_writes(runtim
         assert haop(*where, "restore-point", "good").code == 0
         query(shop, LATER)
         query(shop, "SELECT setval('public.numbers', 70)", ODD)
-        assert "add --keep-sequences" in haop(*where, "restore", "--to-name", "good", "--dry-run").err
+        assert "keep their highest" in haop(*where, "restore", "cluster", "--to-name", "good", "--dry-run").out
 
         query(shop, "UPDATE pg_database SET datcollate = 'gone' || datcollate WHERE datname ~ '^-'")  # refuses sessions
-        done = haop(*where, "restore", "--to-name", "good", "--keep-sequences", "--yes")
+        done = haop(*where, "restore", "cluster", "--to-name", "good", "--keep-sequences", "--yes")
         assert (done.code, "--no-keep-sequences" in done.err) == (2, True), done
         query(shop, "UPDATE pg_database SET datcollate = substr(datcollate, 5) WHERE datname ~ '^-'")
 

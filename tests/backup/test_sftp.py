@@ -63,7 +63,7 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop, 
             sync_offsite(cluster)
             lose_all_disks(haop, cluster)
             outdated = outdate_kept_listing(monkeypatch, cluster, folder / "listing")
-            done = haop("-C", str(cluster.project.root), "up", "--from-backup", "--yes")
+            done = haop("-C", str(cluster.project.root), "restore", "cluster", "--yes")
             assert outdated
             assert rows(Cluster.of(cluster.project)) == {*range(1, 21)}, done
         finally:

@@ -1,4 +1,4 @@
-"""`haop restore --table` and `--schema` restore tables unchanged, and list every object that they omit."""
+"""`haop restore table` restores tables and schemas unchanged, and lists every object that they omit."""
 
 import re
 import shlex
@@ -116,7 +116,7 @@ def create_restore_point(cluster: Cluster, haop: Haop, name: str) -> None:
 
 
 def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
-    done = haop("-C", str(cluster.project.root), "restore", "--to-name", point, *options)
+    done = haop("-C", str(cluster.project.root), "restore", "table", "--sql-only", "--to-name", point, *options)
     assert done.code == 0, done.err
     print(done.out)
     return done.out
@@ -135,7 +135,7 @@ def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop
     assert haop(*where, "restore-point", "before").code == 0
     query(shared, 'DROP TABLE app.orders; DROP TABLE app."Parts"')
     for name, rows in (("orders", 500), ("Parts", 7)):
-        done = haop(*where, "restore", "--table", f"app.{name}", "--to-name", "before")
+        done = haop(*where, "restore", "table", "--sql-only", f"app.{name}", "--to-name", "before")
         assert done.code == 0, done.err
         (found,) = re.findall(rf"^(restored_\w+)\.{name} has {rows} rows", done.out, re.MULTILINE)
         assert query(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
@@ -171,7 +171,7 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
     query(shared, "ALTER TABLE m DETACH PARTITION m1; DROP TYPE mood CASCADE; DROP TABLE numbered")
     found = {}
     for name in ("m1", "child", "parent"):
-        done = haop(*where, "restore", "--table", name, "--to-name", "parts")
+        done = haop(*where, "restore", "table", "--sql-only", name, "--to-name", "parts")
         assert done.code == 0, done.err
         ((found[name], rows),) = re.findall(rf"^(restored_\w+)\.{name} has (\d+) rows", done.out, re.MULTILINE)
         assert rows == ("2" if name == "parent" else "1")
@@ -182,8 +182,8 @@ def test_partition_or_child_is_restored_as_standalone_table(shared: Cluster, hao
     assert query(shared, f"SELECT relrowsecurity FROM pg_class WHERE oid = '{found['parent']}.parent'::regclass") == [
         (False,)
     ]
-    assert haop(*where, "restore", "--table", "numbered", "--table", "moods", "--to-name", "parts").code == 0
-    done = haop(*where, "restore", "--table", "unlogged", "--to-name", "parts")
+    assert haop(*where, "restore", "table", "--sql-only", "numbered", "moods", "--to-name", "parts").code == 0
+    done = haop(*where, "restore", "table", "--sql-only", "unlogged", "--to-name", "parts")
     assert (done.code, "is unlogged" in done.err, "Traceback" in done.err) == (1, True, False), done.err
 
 
@@ -207,7 +207,7 @@ def test_parent_has_the_rows_of_all_its_descendants(shared: Cluster, haop: Haop)
     assert re.findall("deleted .*", done.out) == ["deleted 7 rows of zoo.animals"]
 
     as_application(shared, "DROP TABLE zoo.animals CASCADE")
-    out = restore(shared, haop, "zoo", "--table", "zoo.animals")
+    out = restore(shared, haop, "zoo", "zoo.animals")
     assert (".animals has 7 rows" in out, "with FROM ONLY): zoo.animals" in out) == (True, True)
     move_back(shared, haop, out)
     assert as_application(shared, rows) == before
@@ -237,16 +237,16 @@ def test_table_that_lacks_rows_is_no_success_and_replaces_nothing(shared: Cluste
         CREATE EXTENSION tcn; ALTER EXTENSION tcn ADD TABLE towns""",
     )
     create_restore_point(shared, haop, "gaps")
-    command = ("-C", str(shared.project.root), "restore", "--to-name", "gaps")
-    done = haop(*command, "--table", "spread", "--table", "people")
+    command = ("-C", str(shared.project.root), "restore", "table", "--sql-only", "--to-name", "gaps")
+    done = haop(*command, "spread", "people")
     assert (done.code, re.findall(r"has (\d+) rows", done.out)) == (3, ["1", "0"]), done
     assert re.findall(r"public\.(\w+)\s+\(", done.err) == ["spread_far", "spread_fast", "staff"]
     assert not re.search("DROP TABLE|SET SCHEMA", done.out)
     done = haop(*command, "--schema", "fast")
-    assert (done.code, "unlogged" in done.out, re.search("DROP TABLE|SET SCHEMA", done.out)) == (0, True, None), done
+    assert (done.code, "unlogged" in done.out, re.search("DROP TABLE|SET SCHEMA", done.out)) == (3, True, None), done
 
     schemas = query(shared, "SELECT count(*) FROM pg_namespace")
-    done = haop(*command, "--table", "places")
+    done = haop(*command, "places")
     assert (done.code, "public.places had 1 rows, but its copy got 0" in done.err) == (1, True), done
     assert query(shared, "SELECT count(*) FROM pg_namespace") == schemas
 
@@ -274,7 +274,7 @@ def test_application_code_never_runs_as_superuser(shared: Cluster, haop: Haop) -
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "trap").code == 0
     for name in ("trap", "traps", "traps_1"):
-        done = haop(*where, "restore", "--table", name, "--to-name", "trap")
+        done = haop(*where, "restore", "table", "--sql-only", name, "--to-name", "trap")
         assert (done.code, f".{name} has 1 rows" in done.out) == (0, True), done.err
 
 
@@ -293,7 +293,7 @@ def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, hao
         CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN 0""",
     )
     query(shared, "CREATE SCHEMA moved AUTHORIZATION shop; ALTER EXTENSION hstore SET SCHEMA moved")
-    out = restore(shared, haop, "needs", "--table", "events")
+    out = restore(shared, haop, "needs", "events")
     assert re.match(r"restored_\d+_\d+\.events has 300 rows\n", out)
     assert "extensions created: citext in tools" in out
     assert "today's are used: sequence public.live_numbers, type public.kept\n" in out
@@ -400,9 +400,9 @@ def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, 
     owners = "SELECT proowner::regrole::text, prosecdef FROM pg_proc WHERE proname = 'id_of'"
     assert query(shared, owners, other) == [("clerk", True)]
 
-    assert "owned by postgres" in restore(shared, haop, "books", "--database", other, "--table", "plain")
+    assert "owned by postgres" in restore(shared, haop, "books", "--database", other, "plain")
     schemas = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)
-    done = haop(*where, "restore", "--to-name", "books", "--database", other, "--table", "buffers")
+    done = haop(*where, "restore", "table", "--sql-only", "--to-name", "books", "--database", other, "buffers")
     assert (done.code, 'CREATE EXTENSION "pg_buffercache"' in done.err) == (1, True), done.err
     assert (query(shared, roles), query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1", other)) == (
         before,
@@ -410,7 +410,7 @@ def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, 
     )
 
     # Autovacuum would run the clerk's function as the table's owner.
-    new = restore(shared, haop, "books", "--database", other, "--table", "risky").split(".")[0]
+    new = restore(shared, haop, "books", "--database", other, "risky").split(".")[0]
     owner = "SELECT rolname, rolsuper, rolcanlogin FROM pg_tables JOIN pg_roles ON rolname = tableowner"
     assert query(shared, f"{owner} WHERE schemaname = '{new}'", other) == [(new, False, False)]
 
@@ -420,21 +420,23 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     query(shared, "CREATE DATABASE later")
     before = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
     for arguments, code, message in (
-        (("--table", "app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
-        (("--table", "app.customers", "--table", "app.seen"), 1, "app.seen is not a table"),
+        (("app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
+        (("app.customers", "app.seen"), 1, "app.seen is not a table"),
         (("--schema", "nothing"), 1, "no schema nothing then; schemas: app"),
-        (("--table", "t", "--database", "later"), 1, "no database later then; databases: "),
-        (("--table", "t", "--database", "never"), 2, "CREATE DATABASE never"),
-        (("--table", "t", "--database", "never", "--dry-run"), 2, "CREATE DATABASE never"),
-        (("--table", "a.b.c"), 2, "is no name of a table"),
-        (("--table", "a b"), 2, "is no name of a table"),
-        (("--table", "", "--yes"), 2, "is no name"),
-        (("--table", "\udcff"), 2, "is no name"),
+        (("t", "--database", "later"), 1, "no database later then; databases: "),
+        (("t", "--database", "never"), 2, "CREATE DATABASE never"),
+        (("t", "--database", "never", "--dry-run"), 2, "CREATE DATABASE never"),
+        (("a.b.c"), 2, "is no name of a table"),
+        (("a b"), 2, "is no name of a table"),
+        (("", "--yes"), 2, "is no name"),
+        (("\udcff"), 2, "is no name"),
         (("--schema", "a.b"), 2, "is no name of a schema"),
-        (("--table", "pg_catalog.pg_authid"), 2, "is a system schema"),
-        (("--database", "shop", "--yes"), 2, "needs --table or --schema"),
+        (("pg_catalog.pg_authid"), 2, "is a system schema"),
+        (("--database", "shop", "--yes"), 2, "restore which table?"),
     ):
-        done = haop("-C", str(shared.project.root), "restore", "--to-name", "mistakes", *arguments)
+        done = haop(
+            "-C", str(shared.project.root), "restore", "table", "--sql-only", "--to-name", "mistakes", *arguments
+        )
         assert (done.code, message in done.err) == (code, True), (arguments, done)
         assert ("choose an earlier one" in done.err) == (" then; " in message), (arguments, done)
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before

@@ -48,7 +48,7 @@ def query(cluster, statement, database="shop"):
 
 
 def restore(haop, cluster, *arguments):
-    return haop("-C", str(cluster.project.root), "restore", *arguments, "--yes")
+    return haop("-C", str(cluster.project.root), "restore", "cluster", *arguments, "--yes")
 
 
 @pytest.mark.core

@@ -95,7 +95,7 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
             1,
         )
 
-        refused = haop(*where, "restore", "--to-time", moment.isoformat(), "--yes")
+        refused = haop(*where, "restore", "cluster", "--to-time", moment.isoformat(), "--yes")
         assert refused.code == 2
         assert "PostgreSQL 15" in refused.err
         command = " ".join(refused.err[refused.err.index("haop copy") :].split())
@@ -115,7 +115,7 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
             if not version.is_latest:
                 version.delete()
         lose_machine(old, run)
-        old = run("up", "--from-backup", "--yes")
+        old = run("restore", "cluster", "--yes")
         assert rows(old) == {*range(1, 31), *range(41, 51)}
         sync_all(old)
         command = haop(*where, "backup", "list", "--offsite").out.partition("to restore it: ")[2].splitlines()[0]

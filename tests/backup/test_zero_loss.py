@@ -162,7 +162,7 @@ def test_loss_of_all_nodes_loses_no_acknowledged_write(runtime: str, haop: Haop)
                 cluster.runtime.kill(name)
         where = ("-C", str(cluster.project.root))
         assert haop(*where, "down", "--volumes", "--yes").code == 0
-        done = haop(*where, "up", "--from-backup", "--yes")
+        done = haop(*where, "restore", "cluster", "--yes")
         assert_outcome(done, Cluster.of(cluster.project), backup_disk(cluster))
         assert len(at_work.acknowledged()) > 10
         assert not at_work.lost()

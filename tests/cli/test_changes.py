@@ -103,7 +103,7 @@ def changes(haop, archive):
 @pytest.fixture
 def choose(haop, archive, monkeypatch):
     monkeypatch.setattr(Terminal, "can_answer", True)
-    return partial(haop, "-C", "shop", "restore", "--table", "orders")
+    return partial(haop, "-C", "shop", "restore", "table", "--sql-only", "orders")
 
 
 def test_each_entry_has_its_own_command(archive, changes):

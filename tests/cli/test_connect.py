@@ -289,24 +289,11 @@ def test_show_completion_prints_the_script() -> None:
     assert "_HAOP_COMPLETE=complete_zsh" in done.stdout
 
 
-# --- scripts that expect the superuser
-
-
-@pytest.fixture
-def psql_superuser(shop: Cluster) -> Iterator[None]:
-    config = shop.project.root / "haop.toml"
-    before = config.read_text()
-    config.write_text(f"{before}\n[compatibility]\npsql_superuser = true\n")
-    yield
-    config.write_text(before)
-
-
-def test_permission_denied_suggests_psql_superuser(folder: Path, shop: Cluster) -> None:
-    setting = "psql_superuser = true under [compatibility]"
+def test_permission_denied_suggests_the_superuser(folder: Path, shop: Cluster) -> None:
     for arguments, script, code in ((("-c", "CREATE ROLE clerk"), "", 1), ((), "TABLE pg_authid;\nSELECT 1;\n", 0)):
         done = psql(folder, *arguments, stdin=script)
-        assert (done.code, "permission denied" in done.err, setting in done.err) == (code, True, True), done.err
-    assert setting not in psql(folder, "-c", "SELECT pear").err
+        assert (done.code, "permission denied" in done.err, "--superuser" in done.err) == (code, True, True), done.err
+    assert "--superuser" not in psql(folder, "-c", "SELECT pear").err
 
 
 def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Cluster) -> None:
@@ -322,32 +309,3 @@ def test_results_and_errors_keep_their_order_in_one_pipe(folder: Path, shop: Clu
         stderr=subprocess.STDOUT,
     )
     assert done.stdout == "".join(f"{n}\nafter {n}\n" for n in range(200))
-
-
-@pytest.mark.usefixtures("psql_superuser")
-def test_psql_superuser_uses_superuser_and_public_schema(folder: Path, shop: Cluster) -> None:
-    """Regardless of the search_path that the owner has set for the database."""
-    support.sql(shop, "db1", "ALTER DATABASE shop SET search_path = elsewhere, pg_catalog")
-    script = "CREATE TABLE basket AS TABLE fruit; SELECT current_user, name FROM public.basket; DROP TABLE basket;"
-    try:
-        done = psql(folder, "--", "-XAtq", stdin=script)
-    finally:
-        support.sql(shop, "db1", "ALTER DATABASE shop RESET search_path")
-    assert (done.code, done.out, done.err) == (0, "postgres|pear\n", "")
-
-
-@pytest.mark.usefixtures("psql_superuser")
-def test_psql_superuser_refuses_overloads_by_the_owner(folder: Path, shop: Cluster) -> None:
-    with support.connect(shop, "db1", shop.accounts.application) as owner:
-        owner.execute("CREATE EXTENSION citext")  # its overloads belong to the superuser
-        owner.execute("CREATE FUNCTION ripe(varchar, int) RETURNS bool RETURN true")
-        try:
-            assert psql(folder, "-c", "SELECT ripe('pear', 1)", "--", "-XAt").out == "t\n"
-            owner.execute("CREATE FUNCTION lower(varchar) RETURNS text RETURN 'overloaded'")
-            owner.execute("CREATE OPERATOR = (FUNCTION = ripe, LEFTARG = varchar, RIGHTARG = int)")
-            done = psql(folder, "-c", "SELECT lower('A'::varchar)")
-        finally:
-            owner.execute("DROP FUNCTION IF EXISTS ripe, public.lower(varchar) CASCADE; DROP EXTENSION citext")
-    assert (done.code, done.out) == (2, "")
-    named = "function public.lower(character varying), operator public.=(character varying,integer)"
-    assert named in " ".join(done.err.split())

@@ -22,11 +22,11 @@ REFUSED = (
     "protect --undo", "protect --accept-data",
     "adopt --afresh", "adopt --undo", "adopt --use-files", "adopt --discard-files", "backup prune", "backup unkeep x",
     "down --volumes", "drill failover", "drill run null", "drill suite", "follow --stop", "move elsewhere",
-    "move --back", "rebuild db2", "rejoin db2", "restore --latest", "restore --latest --table orders",
+    "move --back", "rebuild db2", "rejoin db2",
     "undo 0/1", "restore rows a --where b",
     "restore table orders --latest", "restore file a", "restore cluster --latest",
     "restore machine --production",
-    "salvage remove x", "up", "up --from-backup", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
+    "salvage remove x", "up", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
 )  # fmt: skip
 PROBE = "salvage remove --older 1d --yes"
 
@@ -135,13 +135,13 @@ def test_up_in_a_copy_over_hosts_neither_moves_nor_empties_the_original(folder, 
 def test_release_with_outdated_records_applies_its_configuration_over_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(shop / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
-    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {}) == shop
 
 
 def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(release / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
     audit.record(load(release), "up", "")
-    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {}) == shop
     audit.record(load(shop), "up", "")
     assert_refused(release, shop, "up")

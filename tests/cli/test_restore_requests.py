@@ -1,21 +1,19 @@
-"""The command line of the restores: each spelling builds its request, and each help shows one kind of restore."""
+"""The command line of the restores: each command builds its request, and each help shows one kind of restore."""
 
 import shlex
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
 from haop.backup.choice import Target
 from haop.backup.commit import Commit, CommitRange
-from haop.cli.commands import restore, restore_cluster
+from haop.cli.commands import restore
 from haop.cli.dialogue import Terminal
 from haop.model.lsn import Lsn
 from haop.restore.request import (
     ClusterRequest,
     FileRequest,
     MachineRequest,
-    NodesRequest,
     ProductionRequest,
     Source,
     TableRequest,
@@ -26,7 +24,7 @@ pytestmark = pytest.mark.quick
 
 TIME, NOON = "2026-01-31T12:00Z", datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATEST, AT_NOON = Source(), Source(target=Target(time=NOON))
-# The former spelling, today's, and the request of both.
+# A spelling that is gone, today's command, and its request.
 SPELLINGS = [
     (
         "restore --undo 0/7B9",
@@ -109,7 +107,6 @@ OWN_OPTIONS = {
     "restore cluster": {"--keep-sequences"},
     "restore machine": {"--production", "--skip-ids", "--no-files", "--backup", "--image"},
 }
-FORMER_OPTIONS = {"--undo", "--path", "--from", "--from-backup"}
 
 
 @pytest.fixture
@@ -117,7 +114,6 @@ def request_of(haop, monkeypatch):
     """Return the request that a command line builds at a terminal."""
     built = []
     monkeypatch.setattr(restore, "carry_out", lambda _, request, **__: built.append(request))
-    monkeypatch.setattr(restore_cluster, "lost_nodes", lambda _, request, *__, **___: built.append(request))
     monkeypatch.setattr(Terminal, "can_answer", True)
 
     def build(line):
@@ -129,16 +125,11 @@ def request_of(haop, monkeypatch):
 
 
 @pytest.mark.parametrize(("former", "present", "expected"), SPELLINGS, ids=[each[0] for each in SPELLINGS])
-def test_former_spelling_builds_the_request_of_its_command(request_of, former, present, expected):
+def test_command_builds_its_request_and_the_former_spelling_is_refused(haop, request_of, former, present, expected):
     assert request_of(present) == expected
-    assert request_of(former) == replace(expected, is_former_spelling=True)
-
-
-def test_up_from_backup_asks_for_lost_nodes_and_skips_no_ids(request_of):
-    source = Source(target=Target(time=NOON), accept_loss=True, lineage="original", store_time=NOON)
-    line = f"up --from-backup --to-time {TIME} --accept-loss --line original --store-as-of {TIME} --prune"
-    assert request_of(line) == NodesRequest(source=source, prune=True, is_former_spelling=True)
-    assert request_of("up --from-backup") == NodesRequest(source=LATEST, is_former_spelling=True)
+    done = haop(*shlex.split(former))
+    assert (done.code, "No such option" in done.err) == (2, True), done.err
+    assert "haop restore machine FILE" in " ".join(done.err.split())  # Old recovery files name the former spelling.
 
 
 def test_commands_finish_the_job_by_default(request_of):
@@ -156,9 +147,9 @@ def test_commands_finish_the_job_by_default(request_of):
     ("line", "error"),
     [
         ("restore", "restore what?"),
-        ("restore --yes", "restore what?"),
-        ("restore --latest cluster", "options come after 'cluster'"),
-        ("restore --table orders cluster --latest", "options come after 'cluster'"),
+        ("restore --yes", "No such option"),
+        ("restore --latest cluster", "No such option"),
+        ("up --from-backup --yes", "No such option"),
         ("restore table --latest --yes", "restore which table?"),
         ("restore table orders --yes", "restore to which moment?"),
         ("restore cluster --latest --to-name a", "Several were given"),
@@ -166,9 +157,7 @@ def test_commands_finish_the_job_by_default(request_of):
         ("restore machine --production --no-skip-ids", "which offsite store?"),
         ("undo yesterday", "cannot read 'yesterday'"),
         ("undo 0/1 --sql-only --skip-conflicts", "no effect"),
-        ("restore --path a --table b --latest", "--path takes only a target"),
-        ("restore --production --latest", "only ends a rehearsal"),
-        ("restore --from a --no-keep-sequences", "no option of this restore"),
+        ("undo 0/1..", "cannot read '0/1..'"),
     ],
 )
 def test_unclear_request_is_refused(haop, line, error):
@@ -183,11 +172,5 @@ def test_help_is_one_screen_of_its_own_kind(haop, monkeypatch, command):
     words = set(text.split())
     others = set().union(*(options for name, options in OWN_OPTIONS.items() if name != command))
     assert {"--dry-run", "--json", *OWN_OPTIONS[command]} <= {word.rstrip(",") for word in words}
-    assert not words & (others | FORMER_OPTIONS)
+    assert not words & others
     assert len(text.splitlines()) <= 24, text
-
-
-@pytest.mark.parametrize("command", ["restore", "up"])
-def test_help_has_no_former_spelling(haop, command):
-    options = haop(command, "--help").out.partition("Options:")[2]
-    assert not set(options.split()) & {*FORMER_OPTIONS, "--table", "--latest", "--to-time", "--line"}

@@ -109,9 +109,8 @@ def test_moment_is_printed_back_and_json_stays_clean(haop, shop):
     [
         ("logs", "--since"),
         ("events", "--since"),
-        ("restore", "--to-time"),
+        ("restore", "cluster", "--to-time"),
         ("copy", "other", "--to-time"),
-        ("up", "--from-backup", "--to-time"),
         ("salvage", "remove", "--older"),
     ],
 )

@@ -46,7 +46,7 @@ def restore_a_table(journey):
     with journey.step("restore", then=PROTECTED):
         moment = datetime.now().astimezone().isoformat()
         assert run("""haop psql -- -c "DELETE FROM categories WHERE title LIKE 'Before haop %'" """) == "DELETE 100"
-        printed = run(f"haop restore --table public.categories --to-time {moment}")
+        printed = run(f"haop restore table public.categories --sql-only --to-time {moment}")
         (schema,) = set(re.findall(r"restored_\w+", printed))
         run(f"haop psql -- -c 'INSERT INTO categories SELECT * FROM {schema}.categories ON CONFLICT DO NOTHING'")
         run(f"haop psql -- -c 'DROP SCHEMA {schema} CASCADE'")
@@ -97,7 +97,7 @@ def bring_back_a_dropped_table(journey):
     with journey.step("dropped table", then=PROTECTED):
         sql("DROP TABLE feeds CASCADE")
         (commit,) = re.findall(r"(?m)^ *(\S+) .* dropped public\.feeds", run("haop backup changes"))
-        printed = run(f"haop restore --table public.feeds --before {commit}")
+        printed = run(f"haop restore table public.feeds --sql-only --before {commit}")
         run(printed.splitlines()[-1])
     assert dump_schema(journey) == before
     assert [feed["title"] for feed in journey.check.client.request("GET", "/v1/feeds")] == ["News"]

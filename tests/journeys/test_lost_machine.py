@@ -56,7 +56,7 @@ def test_recovery_file_brings_the_application_back(folder):
         assert before.items() <= store.objects().items()
         assert rehearsed <= store.objects().keys()
         assert receiver.beats == beats
-        new.haop("restore", "--production", "--yes")
+        new.haop("restore", "machine", "--production", "--yes")
         wait_until(lambda: receiver.beats > beats, deadline=150, pause=1, waiting_for="the new machine's heartbeat")
         wait_until(lambda: rehearsed - store.objects().keys(), deadline=150, pause=2, waiting_for="the store's prune")
         new.await_finding(None)

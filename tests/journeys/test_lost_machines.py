@@ -50,7 +50,9 @@ def restore_point(shell, client, name):
     expected = client.read()
     shell.haop("restore-point", name)
     yield
-    schema = re.search(r"restored_\w+", shell.haop("restore", "--table", "public.categories", "--to-name", name))[0]
+    schema = re.search(
+        r"restored_\w+", shell.haop("restore", "table", "--sql-only", "public.categories", "--to-name", name)
+    )[0]
     assert set(sql(shell, f"SELECT title FROM {schema}.categories").splitlines()) == expected
 
 

@@ -153,7 +153,7 @@ def restore(shell, recovery, *target):
     """Run the one command on an empty host, and return its output."""
     assert ([*shell.file().iterdir()], shell.run("docker", "ps", "--all", "--quiet")) == ([], "")
     shell.write_files({RECOVERY_FILE: recovery})
-    done = shell.transcript("restore", "--from", RECOVERY_FILE, "--production", "--yes", *target)
+    done = shell.transcript("restore", "machine", RECOVERY_FILE, "--production", "--yes", *target)
     return " ".join((done.stderr + done.stdout).split())
 
 

@@ -214,9 +214,6 @@ def events() -> Iterator[str]:
         if getattr(call.func, "attr", "") in {"_attempt", "report_problem", "_report_problem"}:
             yield from (f"guard {word}" for word in literals(call.args[0]))
     yield from (f"drill {drill.command}" for drill in instances("Drill"))
-    # Former event names, which a setting restores.
-    for module in [module for name, module in sys.modules.items() if name.startswith("haop.")]:
-        yield from (former["action"] for former in vars(module).get("FORMER_EVENTS", {}).values())
 
 
 def metrics() -> Iterator[str]:

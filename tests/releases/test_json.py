@@ -6,8 +6,6 @@ from tests.releases import golden
 from tests.releases.tour import json_keys
 from tests.releases.versions import CURRENT
 
-# The releases disagree here; /2 has every key of /1.
-SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 # The commands of `Tour.move`.
 CHANGE_OF_PRIMARY = ("switchover", "drill failover", "drill show", "drill history", "events")
 
@@ -15,7 +13,7 @@ CHANGE_OF_PRIMARY = ("switchover", "drill failover", "drill show", "drill histor
 @pytest.mark.timeout(1500)
 @pytest.mark.runtimes("local", "compose", ci="local")  # Compose prints keys of its own
 def test_every_golden_key_is_printed(runtime):
-    promised = golden.read(f"json-{runtime}") - SUPERSEDED
+    promised = golden.read(f"json-{runtime}")
     if runtime != "local":
         promised -= {key for key in golden.read("json-local") if key.startswith(CHANGE_OF_PRIMARY)}
     assert promised

@@ -1,11 +1,11 @@
 """No public name is removed: commands, flags, exit codes, keys, finding codes, events, metrics, the Django kit."""
 
 import json
+import re
 
 import pytest
 
 from haop import __version__
-from haop.model.config.sections import FORMER_EVENTS
 from tests.manual import documented_findings
 from tests.releases import golden
 from tests.releases.versions import CHECKOUT, CURRENT, LAST, RELEASES, released
@@ -25,7 +25,9 @@ def test_every_golden_name_exists_and_every_name_is_golden(folder):
 @pytest.mark.quick
 def test_the_changelog_has_every_removed_name():
     changelog = (CHECKOUT / "CHANGELOG.md").read_text()
-    assert not [line for line in golden.read("removed") if line.partition(": ")[2] not in changelog]
+    names = [line.partition(": ")[2] for line in golden.read("removed")]
+    words = [re.sub(r"^haop [a-z ]+ (-\S+).*", r"\1", name) for name in names]  # A table lists a command's options.
+    assert not [word for word in words if word not in changelog]
 
 
 @pytest.mark.ci
@@ -50,39 +52,6 @@ def test_every_documented_finding_is_golden():
 @pytest.mark.quick
 def test_the_bill_of_materials_names_this_version():
     assert json.loads((CHECKOUT / "sbom.cdx.json").read_text())["metadata"]["component"]["version"] == __version__
-
-
-@pytest.mark.quick
-def test_former_event_names_setting_renames_events(folder, haop):
-    (folder / "haop.toml").write_text("""
-        cluster = {name = "shop", postgres = 17}
-        database = {name = "shop", owner = "shop"}
-        nodes = [{name = "db1", port = 5432}, {name = "db2", port = 5433}]
-    """)
-    recorded = [("guard repair", "done"), ("guard sync", "done"), ("guard sync", "failed"), ("container", "exited")]
-    (folder / ".haop").mkdir()
-    (folder / ".haop/events.jsonl").write_text(
-        "".join(
-            json.dumps({"at": "2026-01-31T12:00:00+00:00", "actor": "ops", "action": action, "outcome": outcome}) + "\n"
-            for action, outcome in recorded
-        )
-    )
-
-    def shown():
-        return [
-            (event["action"], event["outcome"]) for event in map(json.loads, haop("events", "--json").out.splitlines())
-        ]
-
-    assert shown() == recorded
-    with (folder / "haop.toml").open("a") as config:
-        config.write("[compatibility]\nformer_event_names = true\n")
-    assert shown() == [
-        ("guard bring back", "done"),
-        ("guard sync", "done"),
-        ("guard confirm", "failed"),
-        ("end", "failed"),
-    ]
-    assert {action for action, _ in FORMER_EVENTS} <= golden.read("events")
 
 
 def test_each_release_rebuilds_the_image_with_rsync():

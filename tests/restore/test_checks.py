@@ -170,7 +170,7 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
     stack.docker("compose", "rm", "--stop", "--force", "db")
     stack.docker("volume", "rm", f"{stack.name}_data")
     stack.up("db")
-    restore(stack, "up", "--from-backup", "--to-time", stack.target)
+    restore(stack, "restore", "cluster", "--to-time", stack.target)
     assert found_by_index(stack, "words") == WORDS
 
     recovery_file = shutil.copy(next(stack.project.glob(".haop/*-recovery.env")), stack.folder.parent)

@@ -94,7 +94,7 @@ def mistake(owner):
     owner.sql("CREATE TABLE IF NOT EXISTS prices AS SELECT 42")
     before, moment = owner.ledger(), owner.sql("SELECT now()")
     owner.sql("DROP TABLE prices")
-    yield f"haop restore --yes --to-time '{moment}'"
+    yield f"haop restore cluster --yes --to-time '{moment}'"
     timeline = max(before.values())
     owner.given_up |= {row for row, its in owner.ledger().items() if its == timeline and row not in before}
     owner.check()

@@ -375,9 +375,7 @@ def test_after_damaged_data_a_restore_prefers_the_backup_that_passed_if_its_wal_
 
     def chosen_after(scan):
         scans = iter((scan, Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))))
-        return Recovery(
-            Mock(scan=lambda _: next(scans)), replace(found, has_older_script=False), Target()
-        ).choice.backup.id
+        return Recovery(Mock(scan=lambda _: next(scans)), found, Target()).choice.backup.id
 
     assert chosen_after(Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))) == FIRST
     assert chosen_after(Scan(stop=Lsn(3 * SIZE), end=Lsn(3 * SIZE + 8), damaged="3")) == LAST
@@ -385,7 +383,7 @@ def test_after_damaged_data_a_restore_prefers_the_backup_that_passed_if_its_wal_
 
 @pytest.mark.parametrize("kind", [Kind.COPY, Kind.TABLE])
 def test_restore_from_a_chain_is_incomplete_even_if_its_tables_agree_with_their_indexes(kind) -> None:
-    checks = Preflight(kind, Mock(), is_former_spelling=True)
+    checks = Preflight(kind, Mock())
     backup = next(backup for backup in repository().backups if backup.id == CHANGES)
     checks.check_backup(Mock(choice=Mock(backup=backup), mismatched_tables=[], has_compared_tables=True))
     assert checks.outcome([]).exit_code == 3
@@ -418,7 +416,7 @@ def test_restore_fetches_the_wal_of_past_failovers_only_from_a_store_of_format_2
     """Timeline 1 goes on in zstd after its fork, as it would after an upgrade of haop."""
     forks = [f"text wal/00000003.history {line}\t{Lsn(FORK.position + line)}\tpromoted" for line in (1, 2)]
     wal = [*segments(1, range(4), form=form), *segments(1, [4, 5]), *segments(2, [4]), *segments(3, [4, 5])]
-    found, service, store = parse(["format 3", *forks, *wal]), Mock(), Mock()
+    found, service, store = parse([*forks, *wal]), Mock(), Mock()
     service.scan.return_value = Scan()
     recovery = Mock(
         service=service, repository=found, route=Mock(history=found.history, lsn=None), choice=Mock(end=Lsn(6 * SIZE))
@@ -430,7 +428,7 @@ def test_restore_fetches_the_wal_of_past_failovers_only_from_a_store_of_format_2
 def test_zstd_that_another_cluster_wrote_after_its_fork_does_not_date_a_later_fork():
     forks = [f"text wal/00000003.history {line}\t{Lsn(at * SIZE + 100)}\tpromoted" for line, at in ((1, 4), (2, 8))]
     wal = [*segments(1, range(5), form=".gz"), *segments(1, [6]), *segments(2, range(4, 9), form=".gz")]
-    found = parse(["format 3", *forks, *wal, *segments(3, [8])])
+    found = parse([*forks, *wal, *segments(3, [8])])
     assert [concurrent_timelines._is_after_format_2(found, fork) for fork in found.history.forks] == [False, False]
 
 

@@ -48,8 +48,8 @@ def failing():
     raise Refused("cannot use Docker")
 
 
-def passed(kind, *, without=None, **options):
-    checks = Preflight(kind, Person(), **options)
+def passed(kind, *, without=None):
+    checks = Preflight(kind, Person())
     for check in REQUIRED[kind] - {without}:
         checks.run(check, list)
     return checks
@@ -57,15 +57,14 @@ def passed(kind, *, without=None, **options):
 
 @pytest.mark.parametrize(("kind", "check"), [(kind, check) for kind in Kind for check in sorted(REQUIRED[kind])])
 @pytest.mark.parametrize("has_failed", [False, True], ids=["skipped", "failed"])
-def test_check_that_did_not_run_is_unknown_and_changes_only_the_code_of_a_new_command(kind, check, has_failed):
+def test_check_that_did_not_run_is_unknown_and_changes_the_code_unless_it_is_a_copy(kind, check, has_failed):
     assert passed(kind).outcome([]).exit_code == 0
-    for is_former_spelling, code in ((False, 3), (True, 0)):
-        checks = passed(kind, without=check, is_former_spelling=is_former_spelling)
-        if has_failed:
-            checks.run(check, failing)
-        outcome = checks.outcome([])
-        assert [(each.check, each.verdict) for each in outcome.remarks] == [(check, Verdict.UNKNOWN)]
-        assert (outcome.exit_code, outcome.document()["complete"]) == (code, False)
+    checks = passed(kind, without=check)
+    if has_failed:
+        checks.run(check, failing)
+    outcome = checks.outcome([])
+    assert [(each.check, each.verdict) for each in outcome.remarks] == [(check, Verdict.UNKNOWN)]
+    assert (outcome.exit_code, outcome.document()["complete"]) == (0 if kind is Kind.COPY else 3, False)
 
 
 def test_full_disk_refuses_and_one_that_reports_no_size_is_unknown():
@@ -96,8 +95,8 @@ def test_outcome_repeats_a_database_that_the_operator_has_given_up():
     assert checks.remarks == [Remark(Verdict.NOTE, lost)]
 
 
-def test_missing_data_set_the_exit_code_and_next_step_in_old_and_new_commands():
-    checks = passed(Kind.FILE, is_former_spelling=True)
+def test_missing_data_set_the_exit_code_and_next_step():
+    checks = passed(Kind.FILE)
     checks.note("the last minute is lost", "do nothing")
     assert (checks.outcome([]).exit_code, checks.outcome([]).next) == (0, None)
     checks.unknown("a doubt", "look")
@@ -124,9 +123,9 @@ def test_file_of_the_user_is_not_overwritten_even_if_it_is_a_dangling_link(tmp_p
         checks.check_files(None, None, writes=[tmp_path / "prod.yaml"])
 
 
-def test_indexes_that_an_older_script_has_not_examined_are_unknown():
+def test_indexes_of_a_database_that_was_not_examined_are_unknown():
     checks = Preflight(Kind.COPY, Person())
-    checks.run(Check.COLLATIONS, lambda: indexes.of_collations(IndexRepair()))
+    checks.run(Check.COLLATIONS, lambda: indexes.of_collations(IndexRepair(unexamined=["shop"])))
     assert [each.verdict for each in checks.remarks] == [Verdict.UNKNOWN]
 
 
@@ -182,7 +181,7 @@ def test_container_that_was_only_created_again_is_no_deployment(service, image, 
     assert changed_since(earlier, [container]) == [container] * is_deployed
 
 
-def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=False, last_commit=900):
+def remarks_on_uploads(monkeypatch, kind, *, created=None, last_commit=900):
     manifest, task = replace(MANIFEST, mounts=(replace(MEDIA, is_data=True), FOLDER)), Mock()
     task.status.read.return_value = Status(contents=(Contents(name="media", files=60, at=1000, is_data=True),))
     task.selection.manifest = task.latest.return_value.manifest = manifest
@@ -193,20 +192,19 @@ def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=Fa
     commit = datetime.fromtimestamp(last_commit, UTC)
     cluster, recovery = MagicMock(), Mock(choice=Mock(open_ended=False, commit=commit))
     cluster.runtime.state.return_value.other_data = None
-    return [*snapshot.of_uploads(cluster, recovery, kind, is_former_spelling=is_former_spelling)]
+    return [*snapshot.of_uploads(cluster, recovery, kind)]
 
 
 @pytest.mark.parametrize(
-    ("created", "is_former_spelling", "verdict"),
+    ("created", "verdict"),
     [
-        (None, False, Verdict.MISSING),
-        (2000, False, Verdict.UNKNOWN),
-        (10, False, Verdict.NOTE),
-        (None, True, Verdict.NOTE),
+        (None, Verdict.MISSING),
+        (2000, Verdict.UNKNOWN),
+        (10, Verdict.NOTE),
     ],
 )
-def test_uploads_that_went_with_the_databases_volume_are_no_success(monkeypatch, created, is_former_spelling, verdict):
-    (found,) = remarks_on_uploads(monkeypatch, Kind.FROM_BACKUP, created=created, is_former_spelling=is_former_spelling)
+def test_uploads_that_went_with_the_databases_volume_are_no_success(monkeypatch, created, verdict):
+    (found,) = remarks_on_uploads(monkeypatch, Kind.FROM_BACKUP, created=created)
     assert (found.verdict, "haop restore file media --to-time" in found.hint) == (verdict, True)
     assert "in no snapshot" not in found.message
 

@@ -103,11 +103,11 @@ class Life:
     def restore(self):
         haop(self.first, "restore-point", name := f"point{next(self.numbers)}")
         sql(self.first, "DELETE FROM ledger; DELETE FROM notes")
-        self._run("restore", "restore", "--to-name", name)
+        self._run("restore", "restore", "cluster", "--to-name", name)
 
     def loss_of_all_nodes(self):
         haop(self.first, "down", "--volumes", "--yes")
-        haop(self.first, "up", "--from-backup", "--yes")
+        haop(self.first, "restore", "cluster", "--yes")
 
     def upgrade(self, *options):
         self.before_upgrade = {*self.tokens}

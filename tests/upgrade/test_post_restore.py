@@ -56,7 +56,7 @@ def test_subscription_of_older_data_is_disabled_and_named(shop):
     sql(shop, f"{subscription} WITH (connect = false)")
     sql(shop, "ALTER SUBSCRIPTION feed ENABLE")
     haop(shop, "restore-point", "earlier")
-    assert "subscription feed" in haop(shop, "restore", "--to-name", "earlier", "--yes", code=3).stdout
+    assert "subscription feed" in haop(shop, "restore", "cluster", "--to-name", "earlier", "--yes", code=3).stdout
     assert sql(shop, "SELECT subenabled FROM pg_subscription") == [(False,)]
     haop(shop, "up", code=3)
     assert "subscription-disabled" in findings(shop, 3)

@@ -79,7 +79,7 @@ class Trial:
         """The newest rows are in no base backup, so the restore must replay WAL."""
         self.machine.run("haop restore-point before-mistake")
         self._sql("DROP TABLE items")
-        self.machine.run("haop restore --to-name before-mistake --yes")
+        self.machine.run("haop restore cluster --to-name before-mistake --yes")
         self._check_application()
 
     def adopt(self) -> None:

@@ -7,7 +7,6 @@ from haop.addons.connect import psql
 from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.config.container import NODE
-from haop.model.config.sections import PSQL_SETTING
 from haop.model.hint import Hint
 from haop.model.settings import SUPERUSER
 
@@ -61,7 +60,7 @@ def choose(
     # With --list, psql would connect to the database postgres, which is closed to the owner.
     if lists or default_database != spec.database:
         database = default_database
-    if user in spec.roles and not (superuser or spec.compatibility.psql_superuser):
+    if user in spec.roles and not superuser:
         username = user
     as_superuser = superuser or username == SUPERUSER
     if username == SUPERUSER:  # haop may log in as a superuser of its own, which takes that role
@@ -76,7 +75,7 @@ def rights_hint(cluster: Cluster, role: str, database: str) -> str:
     if not spec.deployment.manages_nodes:
         return "if it lacks a password, set PGPASSWORD; if permission is denied, use --superuser"
     if role == spec.owner:
-        return f"if permission is denied, add --superuser, or for existing scripts set {PSQL_SETTING}"
+        return "if permission is denied, add --superuser"
     if role not in spec.roles:
         return f"haop has only the passwords of {', '.join((spec.owner, *spec.roles))}"
     if role not in cluster.accounts.known_passwords:

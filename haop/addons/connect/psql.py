@@ -5,11 +5,9 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from enum import StrEnum
 from typing import IO
 
-from haop.clients.postgres import examine
 from haop.core.cluster import Cluster
 from haop.core.runtimes.base import PASSFILE_LINES
 from haop.errors import Refused
@@ -48,27 +46,6 @@ def choose(cluster: Cluster, role: NodeRole) -> str:
             status, f"expected one primary, found {found}", "haop status; or connect to any node: haop psql NODE"
         )
     return status.primary.name
-
-
-def require_safe_public(cluster: Cluster, node: str) -> None:
-    """Refuse to put `public` into the superuser's search_path if an ordinary role has overloads there.
-
-    Although pg_catalog is searched first, a function whose argument types fit better wins, and would run with the
-    superuser's rights. Checks every database: psql can connect to any of them.
-
-    Raises:
-        Refused: names the functions and operators.
-        ConnectionFailed: the server did not answer.
-    """
-    endpoint, admin = cluster.runtime.endpoint(node), cluster.accounts.admin
-    for name, allows_connections in examine.databases(endpoint, admin):
-        if allows_connections and (found := examine.overloads(endpoint, replace(admin, database=name))):
-            raise Refused(
-                f"psql_superuser is not safe in database {name}: these objects of ordinary roles could be called "
-                f"instead of PostgreSQL's own, with the superuser's rights: {', '.join(found)}",
-                hint="remove psql_superuser from haop.toml; then, with haop psql --superuser, drop or rename them, or "
-                "read them and ALTER ... OWNER TO postgres",
-            )
 
 
 def psql(
@@ -115,7 +92,6 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
     They are no arguments, so that the user's arguments after `--` override them.
     """
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
-    public = cluster.project.spec.compatibility.psql_superuser
     user = cluster.secrets.admin_user if superuser else cluster.project.spec.owner
     return {
         "PGHOST": endpoint.host,
@@ -124,7 +100,7 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
         "PGDATABASE": cluster.project.spec.database,
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": settings.libpq_options(settings.psql_settings(superuser=superuser, public=public, login=user)),
+        "PGOPTIONS": settings.libpq_options(settings.psql_settings(superuser=superuser, login=user)),
         **(
             authentication.verification_variables(str(ca))
             if ca

@@ -236,7 +236,7 @@ class _Search:
     def _read(self, history: History, wal: WalRun, first: int, fork: int, say: Callable[[str], None]) -> Reading:
         until, rest = self._query.until, start.starting_at(wal, Lsn(first), self._found.segment_bytes)
         # After a clock was set back, later WAL has commits of the period again.
-        if until and (self._found.has_older_script or clock_steps.runs_backwards(self._service, rest, until)):
+        if until and clock_steps.runs_backwards(self._service, rest, until):
             until = None
         reading = self._reading(history, wal, first, until, say)
         self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())

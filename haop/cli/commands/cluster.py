@@ -6,10 +6,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli import defer_collection, habits
-from haop.cli.commands import restore_options
-from haop.cli.commands.restore_options import (
-    HiddenText,
-)
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
@@ -39,7 +35,7 @@ def register(app: typer.Typer) -> None:
 @Policy(
     also_on=("follower", "protected container"),
     lock="etcd may be down",
-    destroys=When(given=("from_backup",)),
+    destroys=False,
     in_copied_folder="checks configuration",
     traits=("creates state directory", "ends with status", "erases origins"),
 )
@@ -66,13 +62,6 @@ def up(
             "--prune", help="Remove nodes and services that haop.toml no longer lists, with their data. Asks first."
         ),
     ] = False,
-    from_backup: Annotated[bool, typer.Option("--from-backup", hidden=True)] = False,
-    before: HiddenText = None,
-    to_time: HiddenText = None,
-    to_name: HiddenText = None,
-    to_lsn: HiddenText = None,
-    line: HiddenText = None,
-    store_as_of: HiddenText = None,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
     carry_edits: Annotated[bool, typer.Option("--carry-edits", help=_CARRY_EDITS)] = False,
     _detach: Annotated[
@@ -109,14 +98,10 @@ def up(
     from haop.cli.output import status
     from haop.core.operations import heal
 
-    if from_backup:
-        _from_backup(ctx, prune=prune, yes=yes, as_json=as_json)
-        return
-    terminal, hint = Terminal(yes), Hint("to restore the data from backups: haop restore cluster", "restore")
-    if before or to_time or to_name or to_lsn or line or store_as_of:
-        raise Refused("a target, --line and --store-as-of are options of a restore", hint=hint)
+    terminal = Terminal(yes)
     cluster = open_cluster(ctx, changing="up", reads=Reads.FOLDER)
     if accept_loss and not cluster.project.spec.hosts:
+        hint = Hint("to restore the data from backups: haop restore cluster", "restore")
         raise Refused("on one machine --accept-loss is an option of a restore", hint=hint)
     show(results.before_first_up(cluster.project))
     warn_of_variables(cluster.project)
@@ -139,17 +124,6 @@ def up(
     finally:  # also if the cluster is degraded
         if assessment.status.primary and not (yes or as_json):
             offer_install(ctx)
-
-
-def _from_backup(ctx: typer.Context, *, prune: bool, yes: bool, as_json: bool) -> None:
-    """Carry out the former spelling of `haop restore cluster`, for nodes without data."""
-    from haop.cli.commands import restore_cluster
-    from haop.restore.request import NodesRequest
-
-    request = NodesRequest(source=restore_options.parse_source(ctx.params), prune=prune, is_former_spelling=True)
-    if ctx.params["carry_edits"]:
-        raise Refused("--from-backup takes no --carry-edits", hint=Hint("afterwards: haop up --carry-edits", "up"))
-    restore_cluster.lost_nodes(ctx, request, Policy.of(up), yes=yes, as_json=as_json)
 
 
 def _start(

@@ -87,9 +87,6 @@ def psql(
     With --superuser, search_path is empty, so that a function left by the application's owner cannot run with your
     rights. Write the schema: public.orders, \\dt public.*, CREATE EXTENSION pg_stat_statements SCHEMA public.
 
-    For scripts that expect the superuser, set psql_superuser = true under [compatibility] in haop.toml: then psql
-    always connects as postgres, with the schema public in search_path.
-
     \b
     Exit codes: 0 success, 1 psql failed, 2 no standby is streaming, 3 the file of an undo has run, but something
     is missing or unknown, 4 no primary or two primaries.

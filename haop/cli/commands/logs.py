@@ -123,7 +123,7 @@ def events(
     project, warn = load_project(ctx), partial(typer.secho, fg="yellow", err=True)
     start, end = _period(since, until)
     _record_archive_gaps(project)
-    show_events(project.spec, logs.events(project, since=start, until=end, last=last, warn=warn), as_json)
+    show_events(logs.events(project, since=start, until=end, last=last, warn=warn), as_json)
 
 
 def _record_archive_gaps(project: "Project") -> None:

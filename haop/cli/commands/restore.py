@@ -6,13 +6,11 @@ from typing import TYPE_CHECKING, Annotated, assert_never
 import typer
 
 from haop.cli import habits
-from haop.cli.commands import restore_former
 from haop.cli.commands.cluster import up
 from haop.cli.commands.restore_help import RestoreCommand
 from haop.cli.commands.restore_options import (
     AcceptLossOption,
     BeforeOption,
-    HiddenText,
     LatestOption,
     LineOption,
     LsnOption,
@@ -157,38 +155,11 @@ def undo(
     carry_out(ctx, request, yes=yes, as_json=as_json)
 
 
-# `restore_former.request` reads these parameters from the context.
 @app.callback(invoke_without_command=True)
 @_RESTORES
 @listed(Task.BACKUP, 2)
-@habits.hints({" --json": _WHICH})
-def restore(
-    ctx: typer.Context,
-    undo: HiddenText = None,
-    with_other_commits: Annotated[bool, typer.Option("--with-other-commits", hidden=True)] = False,
-    before: HiddenText = None,
-    to_time: HiddenText = None,
-    to_name: HiddenText = None,
-    to_lsn: HiddenText = None,
-    latest: Annotated[bool, typer.Option("--latest", hidden=True)] = False,
-    table: Annotated[list[str] | None, typer.Option(hidden=True)] = None,
-    schema: Annotated[list[str] | None, typer.Option(hidden=True)] = None,
-    database: Annotated[str | None, typer.Option("--database", "-d", hidden=True)] = None,
-    username: Annotated[str | None, typer.Option("--username", "-U", hidden=True)] = None,
-    path: HiddenText = None,
-    source: Annotated[str | None, typer.Option("--from", hidden=True)] = None,
-    production: Annotated[bool, typer.Option("--production", hidden=True)] = False,
-    backup: HiddenText = None,
-    no_files: Annotated[bool, typer.Option("--no-files", hidden=True)] = False,
-    line: HiddenText = None,
-    store_as_of: HiddenText = None,
-    image: HiddenText = None,
-    postgres: Annotated[int | None, typer.Option(hidden=True)] = None,
-    keep_sequences: Annotated[bool | None, typer.Option("--keep-sequences/--no-keep-sequences", hidden=True)] = None,
-    accept_loss: Annotated[bool, typer.Option("--accept-loss", hidden=True)] = False,
-    dry_run: Annotated[bool, typer.Option("--dry-run", hidden=True)] = False,
-    yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,
-) -> None:
+@habits.hints({"": _WHICH, habits.ANY_OPTION: _WHICH})  # Recovery files of earlier releases name options that are gone.
+def restore(ctx: typer.Context) -> None:
     """Get a table, a file, the whole cluster or a lost machine back.
 
     To find a mistake and the command that mends it: haop backup changes. For changed or deleted rows: haop undo. Each
@@ -203,16 +174,8 @@ def restore(
       haop restore cluster --to-time "2026-01-31 12:00"
       haop restore machine shop-recovery.env
     """
-    given = given_options(ctx.params)
-    if command := ctx.invoked_subcommand:
-        if given:
-            raise Refused(
-                f"options come after '{command}'", hint=Hint(f"see them: haop restore {command} --help", "restore")
-            )
-    elif given <= {"yes", "dry_run"}:
+    if not ctx.invoked_subcommand:
         raise Refused("restore what?", hint=_WHICH)
-    else:
-        carry_out(ctx, restore_former.request(ctx.params), yes=yes, as_json=False)
 
 
 @app.command(cls=RestoreCommand)

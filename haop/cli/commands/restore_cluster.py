@@ -15,9 +15,9 @@ from haop.core.operations import desired_configuration, heal
 from haop.core.operations.status import Assessment
 from haop.errors import Refused
 from haop.model.hint import only_up
+from haop.restore import backup_script, nodes
 from haop.restore import cluster as whole
 from haop.restore import copy as staging
-from haop.restore import nodes
 from haop.restore.install import summary
 from haop.restore.outcome import Kind
 from haop.restore.preflight import Preflight
@@ -26,14 +26,15 @@ from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
 
 def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
     """Take the cluster back, or restore its lost nodes. `locks_as` is the policy of `haop up`, for the latter."""
-    if not request.is_former_spelling:
-        present = Cluster.of(desired_configuration.applied_project(enter_project(ctx)))
-        if of_nodes := nodes.instead_of(request, present):
-            lost_nodes(ctx, of_nodes, locks_as, yes=yes, as_json=as_json)
-            return
+    present = Cluster.of(desired_configuration.applied_project(enter_project(ctx)))
+    if of_nodes := nodes.instead_of(request, present):
+        _lost_nodes(ctx, of_nodes, locks_as, yes=yes, as_json=as_json)
+        return
     terminal = Terminal(yes)
-    checks = Preflight(Kind.CLUSTER, terminal, is_former_spelling=request.is_former_spelling)
+    checks = Preflight(Kind.CLUSTER, terminal)
     opened = open_cluster(ctx, changing=None if request.dry_run else "restore")
+    if not request.dry_run:
+        backup_script.update(opened, terminal)
     plan = whole.plan(opened, request, checks, terminal)
     if request.dry_run:
         show(screens.plan(checks, [str(plan)]), as_json)
@@ -42,10 +43,10 @@ def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, ye
     show(_result(opened, assessment, plan.recovery, checks), as_json)
 
 
-def lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
+def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
     """Restore a cluster whose nodes have no data."""
     terminal = Terminal(yes)
-    checks = Preflight(Kind.FROM_BACKUP, terminal, is_former_spelling=request.is_former_spelling)
+    checks = Preflight(Kind.FROM_BACKUP, terminal)
     if request.dry_run:
         _, lines = nodes.plan(open_cluster(ctx, reads=Reads.FOLDER_IF_LOST), request, terminal)
         show(screens.plan(checks, [*lines, "the WAL, the room and the indexes are checked by the restore"]), as_json)
@@ -68,8 +69,7 @@ def lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, y
 def copy(ctx: typer.Context, request: CopyRequest, *, yes: bool, as_json: bool) -> None:
     """Restore the cluster into a new project."""
     terminal = Terminal(yes)
-    # The command has no other spelling, and scripts rely on it as it is.
-    checks = Preflight(Kind.COPY, terminal, is_former_spelling=True)
+    checks = Preflight(Kind.COPY, terminal)
     done = staging.restore(open_cluster(ctx, reads=Reads.FOLDER_IF_LOST), request, checks, terminal)
     show(_result(done.cluster, done.assessment, done.recovery, checks), as_json)
 
@@ -77,14 +77,14 @@ def copy(ctx: typer.Context, request: CopyRequest, *, yes: bool, as_json: bool) 
 def _confirmed(opened: Cluster, request: NodesRequest, terminal: Terminal) -> NodesRequest:
     """Show the plan and ask. Return the request with the lineage that the operator has chosen."""
     spec, question = opened.project.spec, "Restore the cluster from its backups?"
-    if not (request.is_former_spelling or terminal.assumes_yes):
+    if not terminal.assumes_yes:
         terminal.confirm(question, only_possible=True)
         request, lines = nodes.plan(opened, request, terminal)
         terminal.announce("plan:")
         terminal.tell(lines)
     if spec.container:
         terminal.confirm_name(f"This stops {spec.container}, and moves any data that it has into a volume.", spec.name)
-    elif not request.is_former_spelling:
+    else:
         terminal.confirm(question)
     return request
 

@@ -40,10 +40,10 @@ _ASK_SKIP = "Skip ids ahead, so that no new row gets the id of a lost one?"
 def machine(ctx: typer.Context, request: MachineRequest, *, yes: bool, as_json: bool) -> None:
     """Show what the store has, ask, and restore the project in the working folder."""
     start, terminal = folder(ctx).resolve(), Terminal(yes)
-    checks = Preflight(Kind.MACHINE, terminal, is_former_spelling=request.is_former_spelling)
+    checks = Preflight(Kind.MACHINE, terminal)
     request = _with_backup_folder(request, start)
     become_owner(start)
-    known, name = command.variables_of_begun(start), "--from" if request.is_former_spelling else "haop restore machine"
+    known, name = command.variables_of_begun(start), "haop restore machine"
     access = store_options.access(request.store, start, name, may_ask=not yes, needs_password=True, of_project=known)
     found = stored.read(access, request.source, terminal)
     show(Result([styled("\n".join(plan.summary(found)), err=as_json)]))
@@ -56,7 +56,7 @@ def machine(ctx: typer.Context, request: MachineRequest, *, yes: bool, as_json: 
     terminal.confirm("Restore it on this machine?")
     checks.acknowledge()
     is_production = request.is_production or bool(planned and not yes and terminal.allows(_ASK_PRODUCTION))
-    if request.skips_ids is None and not request.is_former_spelling:
+    if request.skips_ids is None:
         request = replace(request, skips_ids=terminal.agrees(_ASK_SKIP))
     starts = request.is_production or bool(of_files and found.files and not yes and terminal.allows(_ASK_START))
     if planned:
@@ -122,12 +122,7 @@ def _plan_lines(
     if not planned:
         return [f"go on with the restore of {found.target} in {root}"]
     lines = [*planned.lines(), *(of_files.lines() if of_files else ())]
-    if request.is_former_spelling:
-        lines.append(f"{_IDS[False]}; haop restore machine prevents that")
-    else:
-        lines.append(
-            f"unless you decline, {sequences.SKIPPED}" if request.skips_ids is None else _IDS[request.skips_ids]
-        )
+    lines.append(f"unless you decline, {sequences.SKIPPED}" if request.skips_ids is None else _IDS[request.skips_ids])
     if of_files and found.files:
         lines.append(_START[request.is_production])
     return lines if request.is_production else [*lines, _REHEARSAL]
@@ -149,7 +144,5 @@ def confirm_production(
     cluster, assessment = production.confirm(cluster, terminal)
     status = started(cluster, assessment, f"{cluster.project.spec.name} is production")
     # No data come back, so no check of a restore is due.
-    outcome = RestoreOutcome(
-        kind=Kind.MACHINE, restored=(), remarks=checks.remarks, is_former_spelling=request.is_former_spelling
-    )
+    outcome = RestoreOutcome(kind=Kind.MACHINE, restored=(), remarks=checks.remarks)
     show(screens.result(outcome, status=status), as_json)

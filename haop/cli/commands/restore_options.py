@@ -25,7 +25,6 @@ _ACCEPT_LOSS_HELP = "Stop before damaged or missing WAL."
 _LINE_HELP = "The lineage, if the backups have several."
 _STORE_TIME_HELP = "Read a versioned store as it was then."
 _WITH_NEGATION = {"keep_sequences", "skip_ids"}  # False is a choice
-HiddenText = Annotated[str | None, typer.Option(hidden=True)]
 LatestOption = Annotated[bool, typer.Option("--latest", help="The last state that is backed up.")]
 TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]

@@ -98,6 +98,6 @@ def _older(kept: "tuple[DiscardedWal, ...]", text: str) -> "tuple[DiscardedWal, 
     from haop.model.values import minutes_or_months
 
     if count := minutes_or_months(text):
-        Terminal().warn(f"--older {text} means {count} minutes", f"for {count} months write {count}mo")
+        raise Refused(f"--older {text} can mean minutes or months", hint=f"write {count}min or {count}mo")
     before = values.moment("--older", text, ages=True)
     return tuple(wal for wal in kept if wal.kept_at < before)

@@ -1,11 +1,10 @@
 """drill list, history, show: the catalogue, and past drills."""
 
-from typing import Annotated, get_args
+from typing import Annotated
 
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.drill.run import Fault
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import show
@@ -39,7 +38,7 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """
     from haop.cli.output.drill_history import catalogue
 
-    show(catalogue(open_cluster(ctx), get_args(Fault)), as_json)
+    show(catalogue(open_cluster(ctx)), as_json)
 
 
 @Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())

@@ -18,7 +18,7 @@ from haop.drills.summary import anomalous_rows
 from haop.restore.drill.records import OffsiteReport
 
 
-def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
+def catalogue(cluster: Cluster) -> Result:
     reasons = {name: drill.unsupported_reason(cluster) for name, drill in drills().items()}
     if container := cluster.project.spec.container:
         reasons |= dict.fromkeys(reasons.keys() - {"restore"}, f"needs a cluster: {container.adopt_command}")
@@ -33,22 +33,9 @@ def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
         }
         for name, drill in drills().items()
     ]
-    # The values of haop drill failover --fault, with the keys of haop.drill.list/1.
-    faults = [
-        {
-            "drill": "failover",
-            "fault": name,
-            "does": drill.does,
-            "rehearses": drill.rehearses,
-            "shows": drill.expects,
-            "available": not reasons[name],
-            "reason": reasons[name],
-        }
-        for name, drill in ((name, drills()[name]) for name in failover_faults)
-    ]
     return Result(
         [tables.catalogue(reasons, only_restore=bool(container))],
-        {"schema": "haop.drill.list/2", "drills": listed, "faults": faults},
+        {"schema": "haop.drill.list/2", "drills": listed},
     )
 
 

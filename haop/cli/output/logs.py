@@ -31,13 +31,13 @@ def show_logs(spec: ClusterSpec, lines: Iterable[LogLine], as_json: bool, *, fol
     )
 
 
-def show_events(spec: ClusterSpec, events: Iterable[Event], as_json: bool) -> None:
+def show_events(events: Iterable[Event], as_json: bool) -> None:
     def text(event: Event) -> None:
         when, style = event.at.astimezone().strftime("%Y-%m-%d %H:%M:%S"), "" if event.outcome == "done" else "red"
         console.print_plain((when, "dim"), (" ", ""), (one_line(format_event(event)), style))
 
     def document(event: Event) -> Document:
         at = event.at.isoformat(timespec="milliseconds")
-        return spec.compatibility.event({"schema": "haop.event/1", **asdict(event), "at": at})
+        return {"schema": "haop.event/1", **asdict(event), "at": at}
 
     show_stream(events, as_json, text, document)

@@ -25,7 +25,7 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
     from haop.restore.rows.scope import Request
 
     cluster, terminal = open_cluster(ctx), Terminal(yes)
-    checks = Preflight(Kind.UNDO, terminal, is_former_spelling=request.is_former_spelling)
+    checks = Preflight(Kind.UNDO, terminal)
     wanted = Request(
         commits=request.commits, tables=request.tables, database=request.database, only_deletes=request.only_deletes
     )
@@ -79,7 +79,7 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
     from haop.restore.tables.selection import parse_selection
 
     cluster, terminal = open_cluster(ctx), Terminal(yes)
-    checks, spec = Preflight(Kind.TABLE, terminal, is_former_spelling=request.is_former_spelling), cluster.project.spec
+    checks, spec = Preflight(Kind.TABLE, terminal), cluster.project.spec
     default, _ = spec.database_and_role(None, request.role)
     selection = parse_selection(request.tables, request.schemas, request.database, default, request.role)
     if not (target := request.target):
@@ -124,7 +124,7 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
     from haop.restore.file import plan
 
     terminal = Terminal(yes)
-    checks = Preflight(Kind.FILE, terminal, is_former_spelling=request.is_former_spelling)
+    checks = Preflight(Kind.FILE, terminal)
     with plan(open_cluster(ctx), request, folder(ctx), terminal) as planned:
         planned.check(checks)
         lines = planned.lines()
@@ -139,12 +139,7 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
             terminal.tell(lines)
             terminal.confirm(f"Replace {one_line(request.path)}?")
         outcome = planned.run(checks, terminal)
-    result = screen.result(outcome)
-    if request.is_former_spelling:  # scripts read the one line of its standard output
-        result = result._replace(
-            text=[one_line(f"restored {outcome.restored[0]}"), *screen.remarks(checks.remarks, err=True)]
-        )
-    show(result, as_json)
+    show(screen.result(outcome), as_json)
 
 
 def _warn(remarks: Sequence[str]) -> Sequence[str]:

@@ -83,13 +83,3 @@ def databases(endpoint: Endpoint, login: Login) -> tuple[tuple[str, bool], ...]:
     """
     with connected(endpoint, login) as link:
         return tuple((name, is_open) for name, is_open in link.execute(query("databases")))
-
-
-def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
-    """Functions and operators of ordinary roles in the schema public that have the name of a superuser's.
-
-    Raises:
-        ConnectionFailed: the server did not answer.
-    """
-    with connected(endpoint, admin) as link:
-        return tuple(name for (name,) in link.execute(query("overloads")))

@@ -20,7 +20,7 @@ _NAMES = (
 )  # fmt: skip
 # The tables and keys whose values stay, as far as `Redactor.text` allows.
 _SETTINGS = (
-    "backup.*", "cluster.*", "compatibility.*", "compose.cpus", "compose.memory", "compose.platform",
+    "backup.*", "cluster.*", "compose.cpus", "compose.memory", "compose.platform",
     "compose.shm_size", "database.*",
     "drills.*", "endpoint.*", "etcd.*", "guard.*", "local.*", "monitoring.*", "nodes.*", "objectives.*",
     "offsite.limit", "patroni.*", "pooler.*", "redis.*", "web.port", "web.listens_on", "web.secrets",

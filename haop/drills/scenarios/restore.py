@@ -93,7 +93,7 @@ def _restore_staging_cluster(stage: Stage, target: Target) -> tuple[str, str, fr
     if not found.indexes_valid:
         damage = f"a table or an index of backup {restored} is damaged"
         damage += "; find the damaged node: haop check --contents" if len(stage.nodes) > 1 else ""
-        with tolerated("the damage was not stored for haop status"):  # the service may be that of an older release
+        with tolerated("the damage was not stored for haop status"):  # Its disk may be full.
             recovery.service.run("unsound", restored)
     elif recovery.warnings:  # the restore fell back to an older backup
         damage = f"backup {newest} cannot be restored: {recovery.warnings[0]}"

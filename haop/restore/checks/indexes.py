@@ -33,8 +33,6 @@ def of_collations(repair: IndexRepair) -> Iterator[Remark]:
 
 
 def _require_examined(repair: IndexRepair) -> None:
-    if not repair.has_run:
-        raise HaopError("the backup service has the script of an older haop")
     if repair.unexamined:
         raise HaopError(f"the database {', '.join(repair.unexamined)} was not examined")
 

@@ -83,11 +83,8 @@ def of_whole(chosen: Choice, manifest: Manifest) -> Iterator[Remark]:
         yield Remark(Verdict.UNKNOWN, message, hint)
 
 
-def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind, *, is_former_spelling: bool) -> Iterator[Remark]:
-    """Offer the application's files, if they were emptied, or may have gone together with the database's data.
-
-    A script with a former spelling restores lost volumes next, so they do not change its exit code.
-    """
+def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Remark]:
+    """Offer the application's files, if they were emptied, or may have gone together with the database's data."""
     if not archive_with_files(cluster.project.spec.sidecars):
         return
     status = task.status.read() if (task := Task.of(cluster)) else None
@@ -102,12 +99,7 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind, *, is_former_sp
     if not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
         yield from of_earlier_rows(cluster, recovery)
         return
-    if (
-        task
-        and status
-        and not is_former_spelling
-        and (lost := [*_lost_volumes(task.latest(status).manifest, status.contents, at)])
-    ):
+    if task and status and (lost := [*_lost_volumes(task.latest(status).manifest, status.contents, at)]):
         yield from lost
         return
     mounts = [(each.name, each.at) for each in status.contents if each.is_data and each.at] if status else []

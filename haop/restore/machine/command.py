@@ -147,7 +147,7 @@ def run(
             start = partial(start_application, begun) if start_application else None
             hooks = replace(hooks, is_for_store=True, fit=fit, start_application=start)
             done = nodes.restore(
-                cluster, NodesRequest(source=source, skips_ids=request.skips_ids), checks, operator, hooks
+                cluster, NodesRequest(source=source, skips_ids=request.skips_ids is not False), checks, operator, hooks
             )
             cluster, assessment, summary = done.cluster, done.assessment, install.summary(done.recovery)
     next_step = _about_new_cluster(cluster) if begun.is_new_cluster else begun.next_step

@@ -90,20 +90,19 @@ class Steps(NamedTuple):
     parts: Sequence[str]
 
 
-def render(undo: Undo, major: int, amiss: Sequence[str] | None) -> str:
+def render(undo: Undo, major: int, amiss: Sequence[str]) -> str:
     """Return the SQL file for psql that takes back the changes.
 
-    It ends with an error if it meets a doubt, or if something is `amiss` already; with None, it never does.
+    It ends with an error if it meets a doubt, or if something is `amiss` already.
     """
     found = _steps(undo, major, ":'skip_conflicts'", "OR :'is_stopped' AS is_stopped \\gset")
     texts = [*found.trials, _stop(0, undo)] if found.trials else []
     texts += found.large_objects
     for number, transaction in enumerate(found.parts):
         texts += transaction, _stop(number, undo)
-    if amiss is not None:
-        known = ", ".join(map(literal, amiss))
-        fields = {"schema": undo.schema, "incomplete": INCOMPLETE, "quote": dollar_quote(known, "body")}
-        texts.append(query("restore/rows/verdict_for_psql").format(doubts=known, **fields))
+    known = ", ".join(map(literal, amiss))
+    fields = {"schema": undo.schema, "incomplete": INCOMPLETE, "quote": dollar_quote(known, "body")}
+    texts.append(query("restore/rows/verdict_for_psql").format(doubts=known, **fields))
     return query("restore/rows/for_psql").format(
         title=one_line(undo.title),
         schema=undo.schema,

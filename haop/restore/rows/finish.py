@@ -69,7 +69,7 @@ def write_file(cluster: Cluster, prepared: Prepared, checks: Preflight) -> None:
     assert prepared.undo
     outcome = checks.outcome([])
     amiss = [one_line(remark.message) for remark in outcome.remarks if remark.verdict is not Verdict.NOTE]
-    text = file.render(prepared.undo, cluster.project.spec.postgres, None if outcome.is_former_spelling else amiss)
+    text = file.render(prepared.undo, cluster.project.spec.postgres, amiss)
     private_files.ensure_folder(prepared.file.parent)
     private_files.write(prepared.file, text)
 

@@ -48,7 +48,7 @@ def psql(
         # New objects belong to the user's own superuser, also if only haop's can log in.
         role, owner = inside.sql("SELECT session_user; SELECT pg_get_userbyid(10)").splitlines()
         password = cluster.secrets.admin_password if role == cluster.secrets.admin_user else found.password
-        session = {**settings.psql_settings(superuser=True, public=spec.compatibility.psql_superuser), "role": owner}
+        session = {**settings.psql_settings(superuser=True), "role": owner}
     variables = {"PGUSER": role, "PGPASSWORD": password, "PGDATABASE": spec.database}
     variables["PGOPTIONS"] = settings.libpq_options(session)
     options = ["-it" if (stdin or sys.stdin).isatty() and sys.stdout.isatty() else "-i", f"--user={found.server_user}"]

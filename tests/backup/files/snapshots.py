@@ -8,7 +8,7 @@ from haop.core.project import toml_text
 
 def restored(stack, path, *target):
     """Restore a path, and return where haop says that it is."""
-    where = re.search(r"(?m)^restored .* as (.*)", stack.haop("restore", "--path", path, *target or ["--latest"]))[1]
+    where = re.search(r"(?m)^restored .* as (.*)", stack.haop("restore", "file", path, *target or ["--latest"]))[1]
     if in_volume := re.fullmatch(r"(?:(.*) in )?the volume (\S+)", where):
         return stack.volume(in_volume[2]) / (in_volume[1] or "")
     return Path(where)

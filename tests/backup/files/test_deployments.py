@@ -63,7 +63,7 @@ def test_upload_beside_pgdata_comes_back_and_the_databases_files_are_in_no_snaps
     assert (restored(stack, "../state/media/invoice.pdf"), invoice.read_text()) == (invoice, "paid")
 
     assert "/pgdb" not in restic(stack, "ls", "latest")
-    assert "PostgreSQL's data" in stack.haop("restore", "--path", "../state/pgdb/PG_VERSION", "--latest", code=2)
+    assert "PostgreSQL's data" in stack.haop("restore", "file", "../state/pgdb/PG_VERSION", "--latest", code=2)
     assert stack.orders() == 1000
 
 
@@ -174,7 +174,7 @@ def test_snapshots_pause_while_the_database_has_other_data(stack):
     assert snapshots(stack) == before
     stack.docker("start", stack.container)
     stack.await_server()
-    stack.haop("restore", "--latest", "--yes", code=None)
+    stack.haop("restore", "cluster", "--latest", "--yes", code=None)
     wait_until(lambda: snapshots(stack) - before, deadline=120, pause=1, waiting_for="the next snapshot")
     assert (stack.orders(), (stack.base / "state/media/invoice.pdf").read_text()) == (1000, "paid")
 

@@ -42,7 +42,7 @@ def test_plan_names_each_mount_and_status_shows_the_age(stack):
     assert re.search(r"(?m)may be inconsistent: \S+/outside/media$", stack.plan)
     at = re.search(r"files +as of (.*), .* ago", stack.haop("status"))[1]
     assert f"the newest snapshot is of {at}" in stack.haop("backup", "list")
-    assert f"the snapshot of {at}" in stack.haop("restore", "--path", "compose.yaml", "--latest", "--dry-run")
+    assert f"the snapshot of {at}" in stack.haop("restore", "file", "compose.yaml", "--latest", "--dry-run")
     assert stack.haop("backup", "list", "--json")["files"]["count"] == 11
     assert stack.problems(0) == []
 
@@ -55,8 +55,8 @@ def test_excluded_paths_and_haops_folder_are_in_no_snapshot(stack):
     write(uploads(stack) / "half.tmp", "half")
     stack.haop("backup")
     for path in ("./logs/app.log", "uploads/half.tmp", f"{stack.project.name}/.env"):
-        assert "has no such path" in stack.haop("restore", "--path", path, "--latest", code=2)
-    assert "is not backed up" in stack.haop("restore", "--path", "/etc/localtime", "--latest", code=2)
+        assert "has no such path" in stack.haop("restore", "file", path, "--latest", code=2)
+    assert "is not backed up" in stack.haop("restore", "file", "/etc/localtime", "--latest", code=2)
 
 
 def test_file_comes_back_beside_the_present_one_or_in_place_of_a_deleted_one(stack):
@@ -78,7 +78,7 @@ def test_link_of_the_application_does_not_lead_a_restore_elsewhere(stack):
     stack.haop("restore-point", "letter")
     folder.rename(folder.with_name("read"))
     folder.symlink_to("empty")
-    assert "is in the way" in stack.haop("restore", "--path", "uploads/inbox/letter", "--to-name", "letter", code=1)
+    assert "is in the way" in stack.haop("restore", "file", "uploads/inbox/letter", "--to-name", "letter", code=1)
     assert [*folder.iterdir()] == []
 
 
@@ -312,7 +312,7 @@ def test_kill_during_a_snapshot_and_a_prune_loses_nothing_and_needs_no_command(s
     stack.haop("backup", "verify")
 
 
-def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them_back(stack):
+def test_restore_of_lost_data_names_the_lost_files_and_its_hint_brings_them_back(stack):
     write(uploads(stack) / "before the loss", "yes")
     (uploads(stack) / "half.tmp").unlink(missing_ok=True)  # it is excluded
     stack.haop("backup")
@@ -321,10 +321,10 @@ def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them
     stack.up("db")
     assert "missing: the volume uploads, which had " in stack.haop("restore", "cluster", "--latest", "--dry-run")
 
-    said = stack.haop("up", "--from-backup", "--yes")
+    said = stack.haop("restore", "cluster", "--latest", "--yes", code=3)
 
-    assert "only the database is restored, and not the application's files" in said
-    assert "if they are lost too: haop restore file " in said
+    assert "missing: the volume uploads, which had " in said
+    assert "haop restore file uploads" in said
     assert restored(stack, "uploads", "--to-time", time) == uploads(stack)
     assert (stack.orders(), described(uploads(stack))) == (before, files)
     stack.up()

@@ -52,7 +52,7 @@ LOOKING = (
     Row("failover --dry-run", ("haop switchover",), code=2),
     Row("rejoin {standby} --dry-run"),
     Row("rebuild {standby} --dry-run"),
-    Row("restore --latest --dry-run"),
+    Row("restore cluster --latest --dry-run"),
     Row("restore cluster --latest --dry-run"),
     Row("restore file uploads --dry-run", ("no snapshot",), code=2),
     Row("restore machine --production --dry-run", ("is production already",)),

@@ -70,7 +70,7 @@ def test_backups_are_taken_verified_and_restored(shop, haop):
     await_archived(shop)
     succeeds(haop, shop, "backup", "verify")
     assert restored_rows(shop, Target()) == {*range(1, 13)}
-    haop("-C", str(shop.project.root), "restore", "--to-name", "good", "--yes")
+    haop("-C", str(shop.project.root), "restore", "cluster", "--to-name", "good", "--yes")
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
 
 

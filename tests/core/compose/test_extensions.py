@@ -96,7 +96,7 @@ def restore_hypertable(stack, haop):
     assert listed == [("dropped-chunks", "plant.readings", None)]
     _, listed = mistake(stack, haop, "TRUNCATE plant.readings")
     assert listed == [("truncated", "plant.readings", None)]
-    out = succeed(haop, "restore", "--table", "plant.readings", "--table", "cron.job", "--before", commit).out
+    out = succeed(haop, "restore", "table", "--sql-only", "plant.readings", "cron.job", "--before", commit).out
     assert re.findall(r"\.(\w+) has (\d+) rows", out) == [("readings", "3000"), ("job", "1")]
     assert not re.search("DROP TABLE|SET SCHEMA|psql|_chunk", out), out
     stack.sql(f"INSERT INTO plant.readings TABLE {out.partition('.')[0]}.readings")
@@ -109,7 +109,9 @@ def restore_other_tables(stack, haop):
         ("dropped", "plant.events", None),
         ("dropped-constraint", "plant.readings", None),
     ]
-    out = succeed(haop, "restore", "--schema", "plant", "--schema", "cron", "--before", commit).out
+    out = succeed(
+        haop, "restore", "table", "--sql-only", "--schema", "plant", "--schema", "cron", "--before", commit
+    ).out
     assert dict(re.findall(r"\.(\w+) has (\d+) rows", out)) == {"events": "400", "readings": "3000", "sensors": "50"}
     assert "(name them in the command): cron.job, " in out
     succeed(haop, *shlex.split(out.splitlines()[-1])[1:])
@@ -123,7 +125,7 @@ def restore_other_tables(stack, haop):
 def restore_cluster(stack, haop):
     commit, listed = mistake(stack, haop, "DROP TABLE plant.readings")
     assert listed == [("dropped", "plant.readings", None)]
-    succeed(haop, "restore", "--before", commit, "--yes")
+    succeed(haop, "restore", "cluster", "--before", commit, "--yes")
     succeed(haop, "status")
 
 

@@ -85,7 +85,7 @@ def test_pull_admits_another_operator(haop: Haop, shop: Cluster, second: Path) -
 def test_copy_of_an_operators_folder_deletes_nothing(haop: Haop, shop: Cluster, second: Path) -> None:
     for own in (shop.project.root, second):
         copy = copy_of(own, second.with_name(f"{own.name}-staging"))
-        for command in (DELETING, "down --volumes --yes", "restore --latest --yes", "backup prune --yes"):
+        for command in (DELETING, "down --volumes --yes", "restore cluster --latest --yes", "backup prune --yes"):
             assert_refused(copy, own, command)
         assert haop("-C", str(own), *DELETING.split()).code == 0
     assert haop("-C", str(copy), "join", "--take-over").code == haop("-C", str(copy), *DELETING.split()).code == 0
@@ -102,12 +102,12 @@ def test_copy_with_another_name_deletes_nothing(haop: Haop, shop: Cluster, folde
     assert (done.code, rows(shop)) == (0, known), done.err
 
 
-def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
+def test_restore_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> None:
     where, known = ("-C", str(shop.project.root)), rows(shop)
     await_archived(shop)
     assert haop(*where, "down").code == 0
-    refused = haop(*where, "up", "--from-backup", "--yes")
-    assert (refused.code, "already have data" in refused.err) == (2, True), refused.err
+    refused = haop(*where, "restore", "cluster", "--yes")
+    assert (refused.code, "restore to which moment?" in refused.err) == (2, True), refused.err
     assert haop(*where, "down", "--volumes", "--yes").code == 0
     plain_up = haop(*where, "up", "--yes")
     assert (plain_up.code, "haop restore cluster" in plain_up.err) == (2, True), plain_up.err

@@ -37,7 +37,7 @@ def test_up_after_down_starts_the_last_primary_first(haop, shop):
     assert haop("-C", root, "down").code == 0
     shop.runtime.create(shop.services(), NO_PROGRESS.step)  # simulates an interrupted `up`
     states = [shop.runtime.state(node).state for node in ("db1", "db2")]
-    assert states == [State.STOPPED] * 2, "up --from-backup replaces nodes that are absent"
+    assert states == [State.STOPPED] * 2, "restore cluster replaces nodes that are absent"
     done = haop("-C", root, "up")
     assert done.code == 0, done.err
     assert f"start {primary}, the last primary" in done.out + done.err

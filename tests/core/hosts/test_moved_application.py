@@ -91,11 +91,11 @@ def assert_snapshots_go_on(haop, stack, before_move):
     assert re.search(r"files backed up .* ago", succeed(haop, "status").out)
     for path, target in ((upload, datetime.now().astimezone().isoformat()), (first, before_move)):
         path.unlink()
-        succeed(haop, "restore", "--path", str(path), "--to-time", target)
+        succeed(haop, "restore", "file", str(path), "--to-time", target)
     assert (first.read_text(), upload.read_text()) == ("before the move", text)
     refusals = dict.fromkeys((stack.project.name, f"{stack.project.name}-moved"), "has no such path")
     for path, refusal in {**refusals, f"{STATE}/postgres": "belongs to PostgreSQL's data"}.items():
-        done = haop("restore", "--path", str(stack.folder / path), "--latest")
+        done = haop("restore", "file", str(stack.folder / path), "--latest")
         assert (done.code, refusal in " ".join(done.err.split())) == (2, True), done
 
 

@@ -60,7 +60,7 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
 
         (folder / "empty").mkdir()
         kept = next(folder.glob("old/.haop/*-recovery.env"))
-        done = haop("-C", "empty", "restore", "--from", str(kept), "--to-time", before_drop, "--yes")
+        done = haop("-C", "empty", "restore", "machine", str(kept), "--to-time", before_drop, "--yes")
         print(done.out, done.err)
         with cleaned_up(folder / "empty") as restored:
             assert (done.code, "without a configuration" in done.out) == (0, True)

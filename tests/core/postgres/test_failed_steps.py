@@ -78,7 +78,7 @@ def test_failed_switchover_leaves_a_primary(shop):
 
 @pytest.mark.parametrize("point", ["after stop all nodes", "before start db"])
 def test_failed_restore_says_which_data_run(shop, point):
-    assert fail(command(shop, "restore", "--latest"), point) == f"{RUNS}, with the restored data"
+    assert fail(command(shop, "restore", "cluster", "--latest"), point) == f"{RUNS}, with the restored data"
     assert_takes_writes(shop)
 
 

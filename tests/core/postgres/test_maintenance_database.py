@@ -78,7 +78,7 @@ def test_backup_failover_and_rewind_need_neither_postgres_nor_template1(shop, ha
     sql(shop, "ALTER DATABASE template1 RENAME TO renamed")
     await_health(shop)
     succeed("up", code=baseline_exit_code(shop.project.root))
-    for command in (["check"], ["backup"], ["restore", "--table", "kept", "--latest"]):
+    for command in (["check"], ["backup"], ["restore", "table", "--sql-only", "kept", "--latest"]):
         succeed(*command)
     assert support.primary_of(shop) == old
 

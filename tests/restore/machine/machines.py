@@ -47,7 +47,7 @@ class Lost:
 
 
 def restore(stack, *options, code=0):
-    return stack.haop("restore", "--from", URL, "--line", "original", "--yes", *options, code=code)
+    return stack.haop("restore", "machine", URL, "--line", "original", "--yes", *options, code=code)
 
 
 def remove(stack):

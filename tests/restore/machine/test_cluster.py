@@ -58,7 +58,7 @@ def restore(stores, haop, folder, monkeypatch):
     for name, value in {**SECRETS, "OFFSITE_ENDPOINT": stores[0].url}.items():
         monkeypatch.setenv(name, value)
     (folder / "new").mkdir()
-    return lambda url, *options: haop("-C", "new", "restore", "--from", url, "--line", "original", *options)
+    return lambda url, *options: haop("-C", "new", "restore", "machine", url, "--line", "original", *options)
 
 
 def settings(cluster):
@@ -112,7 +112,7 @@ def test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords(stores, 
         assert "is a rehearsal" in done.out
         with monkeypatch.context() as patch:
             patch.setattr(OffsiteStore, "lineages", Mock(side_effect=HaopError("no answer")))
-            unasked = haop("-C", "new", "restore", "--production")
+            unasked = haop("-C", "new", "restore", "machine", "--production")
         assert (unasked.code, "although it may lack later writes?" in " ".join(unasked.err.split())) == (2, True)
         assert haop("-C", "new", "restore", "machine", "--production", "--dry-run").code == 0
         assert "is a rehearsal" in haop("-C", "new", "status").out

@@ -66,12 +66,12 @@ class Database:
         return json.loads(printed[printed.index('{\n  "schema"') :])["outcome"]
 
     def prepare(self, commits, *options):
-        return Prepared(self, self.haop("restore", "--undo", commits, *options))
+        return Prepared(self, self.haop("undo", "--sql-only", commits, *options))
 
     def refusal(self, commits, *options):
         """The error of an undo that is refused, on one line; no schema may be left."""
         schemas = self.sql("SELECT count(*) FROM pg_namespace WHERE nspname ~ '^restored'")
-        printed = self.haop("restore", "--undo", commits, *options, code=2)
+        printed = self.haop("undo", "--sql-only", commits, *options, code=2)
         assert self.sql("SELECT count(*) FROM pg_namespace WHERE nspname ~ '^restored'") == schemas
         return " ".join(printed.split())
 

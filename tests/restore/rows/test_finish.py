@@ -83,8 +83,8 @@ def test_table_that_exists_or_was_only_renamed_is_never_replaced(shop):
     assert (shop.rows("orders"), shop.sql(f"SELECT count(*) FROM {copy}")) == (left, [(5,)])
 
     shop.write("ALTER TABLE orders RENAME TO purchases")
-    for spelling, code in ((("table", "orders", "--yes"), 3), (("--table", "orders"), 0)):
-        screen = shop.haop("restore", *spelling, "--before", commit, code=code)
+    for option in ("--yes", "--sql-only"):
+        screen = shop.haop("restore", "table", "orders", option, "--before", commit, code=3)
         assert ("was renamed to public.purchases" in screen, "bring back" in screen) == (True, False)
         assert (shop.sql("SELECT to_regclass('public.orders')"), shop.rows("purchases")) == ([(None,)], left)
     shop.write(screen.splitlines()[-1])

@@ -169,20 +169,3 @@ def test_refusal_names_the_way_that_works(commits, options, message, hint):
     with pytest.raises(Refused, match=message) as refusal:
         scope(*commits, **options)
     assert refusal.value.hint.endswith(hint)
-
-
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [
-        ("--undo yesterday", "cannot read 'yesterday'"),
-        ("--undo 0/1..", "cannot read '0/1..'"),
-        ("--undo 0/1 --latest", "--undo needs no target"),
-        ("--undo 0/1 --schema app", "--undo needs no target"),
-        ("--latest --with-other-commits", "--with-other-commits is an option of --undo"),
-        ("--latest --table a --keep-sequences", "--keep-sequences is no option of this restore"),
-        ("--from s3://backups/shop --keep-sequences", "--keep-sequences is no option of this restore"),
-    ],
-)
-def test_options_of_another_restore_are_refused(haop, options, message):
-    done = haop("restore", *options.split())
-    assert (done.code, message in done.err) == (2, True), done

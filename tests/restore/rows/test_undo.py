@@ -213,7 +213,7 @@ def test_other_commits_of_a_range_need_their_own_consent(shop):
 
     assert "2 other commits within" in shop.refusal(commits, "--yes")
     assert "plan: compare public.likes, public.orders, public.users" in shop.haop(
-        "restore", "--undo", commits, "--dry-run"
+        "undo", "--sql-only", commits, "--dry-run"
     )
     prepared = shop.prepare(commits, "--with-other-commits")
     assert "also changed public.visits; those changes stay" in " ".join(prepared.screen.split())
@@ -436,7 +436,7 @@ def test_refusals_name_a_command_that_works(shop):
     )
     shop.prepare(dropped, "--table", "orders").run()
     assert shop.sql("SELECT count(*) FROM public.orders") == [(20,)]
-    assert "nothing to undo" in shop.haop("restore", "--undo", shop.commit("UPDATE orders SET name = name"))
+    assert "nothing to undo" in shop.haop("undo", "--sql-only", shop.commit("UPDATE orders SET name = name"))
 
 
 def test_code_of_the_tables_runs_as_their_owner(books):

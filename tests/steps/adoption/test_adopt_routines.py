@@ -88,7 +88,7 @@ def restore_on_a_new_machine(haop, stack):
     try_docker("volume", "rm", f"{stack.name}_data", f"{stack.name}_exports")
     assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
     succeed(haop, "backup", "list")
-    succeed(haop, "up", "--from-backup", "--yes")
+    succeed(haop, "restore", "cluster", "--yes")
     stack.compose("up", "--detach", "--wait")
     assert (stack.sql(ROWS), "data-kept" in findings(haop)) == ("1000", False)
 
@@ -109,7 +109,7 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
         stack.sql("ALTER ROLE shop PASSWORD 'second'")
         stack.edit("PASSWORD: secret", "PASSWORD: second")
         stack.compose("up", "--detach", "--wait")
-        succeed(haop, "restore", "--to-name", "before", "--yes")
+        succeed(haop, "restore", "cluster", "--to-name", "before", "--yes")
         assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
 
         succeed(haop, "adopt", "--undo", "--yes")  # by the record that haop has written again

@@ -150,7 +150,7 @@ def test_only_the_promoted_machine_takes_snapshots(handed_over):
         await_snapshot(follower)
     assert snapshots(source) == before != set()
     upload.unlink()
-    follower.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
+    follower.haop("restore", "file", str(upload), "--to-time", datetime.now().astimezone().isoformat())
     assert upload.read_text() == "an upload"
 
 

@@ -136,7 +136,9 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     pair.first.haop("restore-point", "good")
     assert_follows(pair, "a mistake")
     name = pair.first.cluster.project.spec.name
-    assert "the follower" in pair.first.transcript("restore", "--to-name", "good", answer=name, code=3).stderr
+    assert (
+        "the follower" in pair.first.transcript("restore", "cluster", "--to-name", "good", answer=name, code=3).stderr
+    )
     assert "a mistake" not in pair.first.notes()
     assert "after a restore" in pair.second.await_finding("follower-broken")["message"]
     assert "a mistake" in pair.second.notes()

@@ -121,7 +121,7 @@ def test_planned_work_sends_nothing(stack, inbox):
     stack.haop("up")
     stack.up("--force-recreate")
     stack.await_archive()
-    stack.haop("restore", "--latest", "--yes")
+    stack.haop("restore", "cluster", "--latest", "--yes")
     inbox.assert_silence()
 
 

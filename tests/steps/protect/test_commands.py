@@ -152,8 +152,8 @@ def test_report_has_no_secret_or_value_of_the_container(stack, tmp_path):
     ("options", "database", "table", "owner"),
     [
         ("--schema old", "wiki", "old.drafts", "wiki"),
-        ("--table orders --database shop", "shop", "orders", "shop"),
-        ("--table notes --database shop -U reports", "shop", "notes", "reports"),
+        ("orders --database shop", "shop", "orders", "shop"),
+        ("notes --database shop -U reports", "shop", "notes", "reports"),
     ],
 )
 def test_dropped_table_comes_back_with_the_printed_command(stack, options, database, table, owner):
@@ -162,7 +162,7 @@ def test_dropped_table_comes_back_with_the_printed_command(stack, options, datab
     before = stack.sql(*facts, database=database)
     stack.haop("restore-point", owner)
     stack.sql(f"DROP TABLE {table}", database=database)
-    text = stack.haop("restore", *options.split(), "--to-name", owner)
+    text = stack.haop("restore", "table", "--sql-only", *options.split(), "--to-name", owner)
     stack.haop(*shlex.split(re.findall(r"haop (psql .*\.sql)", text)[-1]))
     assert stack.sql(*facts, database=database) == before
     assert (

@@ -26,7 +26,7 @@ def assert_restores(shop):
     orders = shop.write()
     shop.haop("restore-point", "before")
     shop.sql("DROP TABLE orders")
-    shop.haop("restore", "--to-name", "before", "--yes")
+    shop.haop("restore", "cluster", "--to-name", "before", "--yes")
     assert shop.orders() == orders
 
 
@@ -150,7 +150,7 @@ def test_server_that_demands_tls_demands_it_of_haop_too(tmp_path, monkeypatch):
         assert "pg_hba.conf rejects" in shop.run("docker", *inside, "psql", "-w", login, code=2).stderr
         assert shop.sql(without_tls) == ""
         shop.haop("restore-point", "table")
-        shop.haop("restore", "--table", "orders", "--to-name", "table", "--yes")
+        shop.haop("restore", "table", "--sql-only", "orders", "--to-name", "table", "--yes")
         assert_restores(shop)
         assert shop.problems(0) == []
 

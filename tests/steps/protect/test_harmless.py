@@ -113,10 +113,10 @@ def test_stopped_services_hold_no_wal_and_close_the_gap_with_a_backup(shop):
         assert_goes_down_cleanly(shop)
     await_new_backup(shop, before)
     orders = shop.write()
-    shop.haop("restore", "--latest", "--yes")
+    shop.haop("restore", "cluster", "--latest", "--yes")
     assert shop.orders() == orders
     target = re.findall(r"archive gap.* haop copy FOLDER (--to-lsn \S+ --accept-loss)", shop.haop("events"))[-1]
-    shop.haop("restore", *target.split(), "--yes")
+    shop.haop("restore", "cluster", *target.split(), "--yes")
     assert shop.orders() == archived
 
 

@@ -60,7 +60,7 @@ def test_container_starts_on_a_backup_of_its_upgraded_cluster():
         assert "has old data" in shop.haop("protect", "db", "--yes")
 
         shop.docker("compose", "down", "--volumes")
-        shop.haop("restore", "--to-name", "cluster", "--yes")
+        shop.haop("restore", "cluster", "--to-name", "cluster", "--yes")
 
         over_network = ("psql", "postgres://shop:the-secret-of-shop@db", "-Atc", "SELECT count(*) FROM orders")
         assert shop.docker("exec", shop.container, *over_network) == str(orders)

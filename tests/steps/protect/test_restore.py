@@ -37,10 +37,10 @@ def test_restore_keeps_old_data_configuration_and_passwords(shop):
     shop.sql("DELETE FROM orders WHERE id > 7", "ALTER SYSTEM SET work_mem = '9MB'", "ALTER ROLE shop PASSWORD 'new'")
     kept = "SELECT rolpassword, pg_postmaster_start_time() FROM pg_authid WHERE rolname = 'shop'"
     before = shop.sql(kept)
-    shop.haop("restore", "--to-name", "before", code=2)  # nobody has answered the question
+    shop.haop("restore", "cluster", "--to-name", "before", code=2)  # nobody has answered the question
     assert shop.sql(kept) == before
 
-    printed = shop.haop("restore", "--to-name", "before", "--keep-sequences", "--yes")
+    printed = shop.haop("restore", "cluster", "--to-name", "before", "--keep-sequences", "--yes")
     volume = re.search(r"docker volume rm (\S+)", printed)[1]
 
     assert shop.sql("SELECT nextval('orders_id_seq')") == "90001"
@@ -105,7 +105,7 @@ def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, mon
 
     monkeypatch.setattr(swap, "_run", killed_in_swap)
     with pytest.raises(Killed):
-        haop("-C", str(shop.project), "restore", "--to-name", f"swap-{renames}", "--yes")
+        haop("-C", str(shop.project), "restore", "cluster", "--to-name", f"swap-{renames}", "--yes")
     if is_record_damaged:
         SWAP.path(load(shop.project)).write_bytes(bytes(100))
 
@@ -130,7 +130,7 @@ def test_ctrl_c_before_the_swap_says_that_nothing_was_restored(shop, haop, monke
         return answer
 
     monkeypatch.setattr(swap, "_run", interrupted)
-    done = haop("-C", str(shop.project), "restore", "--latest", "--yes")
+    done = haop("-C", str(shop.project), "restore", "cluster", "--latest", "--yes")
     assert (done.code, "nothing was changed" in done.err) == (130, True)
     assert (shop.problems(0), [*shop.volume().glob("*haop*")]) == ([], [])
 
@@ -140,7 +140,7 @@ def test_restore_starts_no_second_server_on_the_volume(shop):
     shop.haop("restore-point", "rescue")
     shop.docker("compose", "stop")
     shop.docker("run", "--detach", f"--name={rescue}", f"-v{shop.name}_data:{DATA}", "postgres:17")
-    assert f"{rescue} runs PostgreSQL" in shop.haop("restore", "--to-name", "rescue", "--yes", code=1)
+    assert f"{rescue} runs PostgreSQL" in shop.haop("restore", "cluster", "--to-name", "rescue", "--yes", code=1)
     assert shop.docker("inspect", "--format", "{{.State.Running}}", shop.container) == "false"
     shop.docker("rm", "--force", rescue)
     shop.up()
@@ -181,7 +181,7 @@ def test_old_copy_is_found_after_it_has_written_past_the_archive(shop, folder):
 
     shop.haop("protect", "--accept-data", "--yes")
     assert "set aside" in shop.haop("backup", "list")
-    shop.haop("restore", "--latest", "--yes")
+    shop.haop("restore", "cluster", "--latest", "--yes")
     assert shop.orders() == orders - 1 + 5000
 
 
@@ -192,10 +192,10 @@ def test_own_major_upgrade_refuses_a_restore_and_can_be_accepted(shop):
     shop.sql("CREATE TABLE orders (id serial)")
     assert shop.problems(3) == ["other-data"]
     assert re.findall(r"hint: .*?: (haop [a-z -]+)", shop.haop("status", code=3))[0] == "haop protect --accept-data"
-    assert "has PostgreSQL 18" in shop.haop("restore", "--latest", "--yes", code=2)
+    assert "has PostgreSQL 18" in shop.haop("restore", "cluster", "--latest", "--yes", code=2)
 
     shop.haop("protect", "--accept-data", "--yes")
     orders = shop.write()
     shop.docker("compose", "down", "--volumes")
-    shop.haop("restore", "--latest", "--yes")
+    shop.haop("restore", "cluster", "--latest", "--yes")
     assert shop.orders() == orders

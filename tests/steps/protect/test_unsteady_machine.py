@@ -40,7 +40,7 @@ def shop(receiver):
 
 
 def restored_orders(shop, *target):
-    schema = re.search(r"restored_[0-9_]+", shop.haop("restore", "--table", "orders", *target, "--yes"))[0]
+    schema = re.search(r"restored_[0-9_]+", shop.haop("restore", "table", "--sql-only", "orders", *target, "--yes"))[0]
     return int(shop.sql(f"SELECT count(*) FROM {schema}.orders", f"DROP SCHEMA {schema} CASCADE"))
 
 
@@ -115,7 +115,7 @@ def test_corrected_clock_stops_no_backup_and_time_target_names_the_candidates(sh
     latest = shop.write()
 
     shop.await_archive()
-    refusal = shop.haop("restore", "--table", "orders", "--to-time", target, "--yes", code=2)
+    refusal = shop.haop("restore", "table", "--sql-only", "orders", "--to-time", target, "--yes", code=2)
     assert "clock was set back" in refusal
     options = re.findall(r"--to-lsn\s+([0-9A-F/]+)", refusal)
     assert [restored_orders(shop, "--to-lsn", lsn) for lsn in options] == [at_step, in_time]
@@ -128,5 +128,5 @@ def test_corrected_clock_stops_no_backup_and_time_target_names_the_candidates(sh
 
     shop.haop("backup")  # a restore from this one does not read the WAL with the step
     assert "clock was set back" in shop.haop(
-        "restore", "--table", "orders", "--to-time", datetime.now(UTC).isoformat(), "--yes", code=2
+        "restore", "table", "--sql-only", "orders", "--to-time", datetime.now(UTC).isoformat(), "--yes", code=2
     )

@@ -30,7 +30,6 @@ FORK = Lsn(4 * SIZE + 100)
 def listing(*more):
     """A WAL segment an hour, 0 to 9 without 5; a failover in 4; full backups at 1 and 6, an incremental at 2."""
     return [
-        "format 3",
         f"current {seconds(10)}",
         *backup(1, 1),
         *backup(2, 1, FIRST),

@@ -757,7 +757,7 @@ def _psql_argv(
 
     It connects to 127.0.0.1, which the server's certificate names.
     """
-    settings = session.psql_settings(superuser=superuser, public=spec.compatibility.psql_superuser, login=admin)
+    settings = session.psql_settings(superuser=superuser, login=admin)
     environment = {
         "HAOP_SECRETS": _SECRETS,
         "HAOP_ADMIN": admin,
