@@ -15,6 +15,7 @@ from haop.core.state.records.failover import Loss
 from haop.core.state.records.operations import SALVAGE, SALVAGE_LOCK
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
+from haop.model.text import size
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -67,7 +68,7 @@ def collect(project: Project, store: Store) -> str:
             summary += f"; cannot collect the WAL that only {node.name} had: {error}; it stays beside the node's data"
     if summary:
         total = sum(file.stat().st_size for file in _folder(project).rglob("*") if file.is_file())
-        summary += f"; total size of {SALVAGE.in_project}: {total / 2**20:.0f} MB"
+        summary += f"; total size of {SALVAGE.in_project}: {size(total)}"
     return summary
 
 
@@ -105,7 +106,7 @@ def _summary(collected: tuple[Path, DiscardedWal]) -> str:
         )
     return (
         f"; WAL that only {meta.node} had, {meta.from_lsn} to {meta.to_lsn} of timeline {meta.timeline} "
-        f"({meta.bytes / 2**20:.0f} MB), is kept in {SALVAGE.in_project}/{path.name}"
+        f"({size(meta.bytes)}), is kept in {SALVAGE.in_project}/{path.name}"
     )
 
 

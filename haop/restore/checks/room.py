@@ -29,7 +29,7 @@ def shortage(needed: int, free: int, total: int) -> str | None:
     The reserve is a tenth of the disk, up to 2 GB. It never exceeds what is needed: a small restore cannot fill a disk.
 
     >>> shortage(2**30, 2 * 2**30, 100 * 2**30), shortage(2**30, 2**30, 5 * 2**30)
-    (None, 'needs 1.0 GB and a reserve of 512.0 MB, and the disk has 1.0 GB free')
+    (None, 'needs 1.0 GiB and a reserve of 512.0 MiB, and the disk has 1.0 GiB free')
     """
     kept = min(needed, reserve(total))
     if needed + kept <= free:

@@ -11,6 +11,7 @@ from haop.clients.docker import swarm
 from haop.model.config.databases import SQL_NAME, SQL_NAME_RULE
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, sql_for_each, tablespace_removal
+from haop.model.text import size
 from haop.steps.adoption import service_keys
 from haop.steps.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
 from haop.steps.adoption.service_keys import KeyHandling
@@ -164,7 +165,7 @@ def _disk_problems(old: OldContainer, server: OldServer, copies: int) -> Iterato
     if server.free_bytes < needed:
         yield Remark(
             code="disk",
-            message=f"{copies} more copies need {_mb(needed)}, but only {_mb(server.free_bytes)} are free",
+            message=f"{copies} more copies need {size(needed)}, but only {size(server.free_bytes)} are free",
             hint="free space on the disk with Docker's volumes",
         )
 
@@ -315,7 +316,3 @@ def application_database(
 
 def _is_below(path: str, folder: str) -> bool:
     return path != folder and PurePosixPath(path).is_relative_to(folder)
-
-
-def _mb(count: int) -> str:
-    return f"{count / 2**20:.0f} MB"
