@@ -2,7 +2,6 @@
 
 import hashlib
 import os
-import re
 import signal
 import sys
 from collections.abc import Iterator, Mapping
@@ -232,7 +231,9 @@ def works(project: Project, guard: GuardProcess) -> bool:
 def runs_older_code(guard: GuardProcess) -> bool:
     """Return whether the guard runs a lower version than this process, or the same one from replaced files."""
     if guard.version != haop.__version__:
-        return _version_tuple(guard.version) < _version_tuple(haop.__version__)
+        from packaging.version import Version  # noqa: PLC0415 - the versions are nearly always the same
+
+        return Version(guard.version or "0") < Version(haop.__version__)
     return guard.package == str(_PACKAGE) and guard.modified < _modified()
 
 
@@ -351,16 +352,6 @@ def _digest(project: Project) -> str:
         code = repr((_code_fingerprint(), inherited_environment().get("HAOP_PG_BINDIR", "")))
     parts = [code.encode(), *((project.source / name).read_bytes() for name in (CONFIG, ENV))]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
-
-
-def _version_tuple(version: str) -> tuple[int, ...]:
-    """Return a sort key for a version of haop; a development version comes before its release.
-
-    >>> _version_tuple("0.2.0") < _version_tuple("0.3.0.dev0") < _version_tuple("0.3.0.dev1") < _version_tuple("0.3.0")
-    True
-    """
-    numbers = [*map(int, re.findall(r"\d+", version))]
-    return (*numbers[:3], "dev" not in version, *numbers[3:]) if numbers else ()
 
 
 def _modified() -> int:

@@ -1,6 +1,5 @@
 """Runs the file sync's container on a follower, and lets a command wait for a sync."""
 
-import fcntl
 import hashlib
 import json
 import secrets
@@ -189,6 +188,7 @@ def _locked(project: Project) -> Iterator[None]:
 
     Otherwise the guard could start the container just after a promotion has removed it.
     """
-    with CONTAINER_LOCK.path(project).open("a") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+    from filelock import FileLock  # noqa: PLC0415 - `haop status` loads this module
+
+    with FileLock(CONTAINER_LOCK.path(project)):
         yield

@@ -5,11 +5,11 @@ import threading
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from http import HTTPStatus
-from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from haop.backup.files.protocol import WORK
+from haop.clients.web import WebClient
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs
 from haop.system.waiting import wait_until
@@ -45,11 +45,11 @@ def serve_earlier_versions(remote: str, environment: Mapping[str, str]) -> str:
             raise
         return ""
     _start_rclone(remote, environment)
-    with closing(HTTPConnection(_LOOPBACK, _RCLONE_PORT)) as connection:
-        connection.request("GET", "/", headers={"Accept": "application/vnd.x.restic.rest.v2"})
-        if connection.getresponse().status != HTTPStatus.OK:
+    url = f"http://{_LOOPBACK}:{_RCLONE_PORT}/"
+    with closing(WebClient(None, {"Accept": "application/vnd.x.restic.rest.v2"})) as client:
+        if client.request("GET", url).status != HTTPStatus.OK:
             raise HaopError("the store's versions cannot be listed")
-    return f"http://{_LOOPBACK}:{_RCLONE_PORT}/"
+    return url
 
 
 def serve_without_locks(remote: str, environment: Mapping[str, str]) -> str:

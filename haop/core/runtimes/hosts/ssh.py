@@ -5,7 +5,6 @@ socket costs 200 ms once. ssh keeps it for some minutes after its last use, so t
 """
 
 import atexit
-import fcntl
 import hashlib
 import os
 import re
@@ -44,13 +43,14 @@ def engine(host: HostSpec) -> str:
     Raises:
         HostUnreachable: ssh cannot connect, or does not get through to the engine; with the reason.
     """
+    from filelock import FileLock  # noqa: PLC0415 - the commands of other runtimes load this module, too
+
     url = urlsplit(host.docker)
     if url.scheme != "ssh":
         return host.docker
     base_path = _base_path(host)
     forwarded = base_path.with_suffix(".docker")
-    with base_path.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # two commands may start at once
+    with FileLock(base_path.with_suffix(".lock")):  # two commands may start at once
         if not _listens(forwarded):
             _forward(host, base_path, f"{forwarded}:{host.socket}")
             if _closes_connection(forwarded):

@@ -4,7 +4,6 @@ They belong to the servers' user, who can replace any file with a link, a pipe o
 that user's rights there. Files that haop must be able to trust are elsewhere.
 """
 
-import fcntl
 import logging
 import os
 import re
@@ -12,7 +11,6 @@ import shutil
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from io import FileIO
 from pathlib import Path, PurePath, PurePosixPath
 
 import psutil
@@ -21,13 +19,12 @@ from haop.core.project.applied import PACKED
 from haop.core.runtimes import fence_marker, kept_wal
 from haop.core.runtimes.local import logs, preflight, processes
 from haop.core.state.records.runtimes import PROCESS_FOLDER
-from haop.errors import CommandFailed, HaopError, Refused
+from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.service import Service
 from haop.system import files, private_files, state_file
 from haop.system.files import sync_folder
 from haop.system.privileges import RunAs
 from haop.system.programs import run
-from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 
@@ -83,17 +80,13 @@ class LocalFolders:
         Raises:
             DeadlineExceeded: another process does not complete its start.
         """
-        path = self.record(name).with_suffix(".lock")
-        path.parent.mkdir(parents=True, exist_ok=True)
+        from filelock import FileLock, Timeout  # noqa: PLC0415 - `haop status` starts nothing
 
-        def acquired() -> bool:
-            with suppress(BlockingIOError):
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                return True
-            return False
-
-        with FileIO(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)) as lock:
-            wait_until(acquired, deadline=60, pause=0.01, waiting_for=f"another process to start {name}")
+        try:
+            held = FileLock(self.record(name).with_suffix(".lock"), mode=0o600).acquire(60, poll_interval=0.01)
+        except Timeout:
+            raise DeadlineExceeded(f"another process has not started {name} within 60 s") from None
+        with held:
             yield
 
     def has_file(self, name: str, path: PurePath) -> bool:

@@ -1,6 +1,5 @@
 """What the adopted application runs on the source. The guard records it, and the link passes it to the follower."""
 
-import fcntl
 from pathlib import Path
 
 from haop.model.application_report import ServicesReport
@@ -28,8 +27,9 @@ def read_source(records: Path) -> ServicesReport | None:
 
 def store_source(records: Path, report: ServicesReport) -> None:
     """Store a report of the source, unless a newer one has arrived: both the link and commands ask for it."""
-    with SOURCE_SERVICES_LOCK.path(records).open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    from filelock import FileLock  # noqa: PLC0415 - `haop status` only reads the reports
+
+    with FileLock(SOURCE_SERVICES_LOCK.path(records)):
         known = read_source(records)
         if report.services is not None and not (known and known.term == report.term and known.at >= report.at):
             SOURCE_SERVICES.write(records, report)
