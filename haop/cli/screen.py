@@ -31,15 +31,16 @@ def wrap_standard_error() -> None:
         )
 
 
-def wrapped_for(stream: IO[str], text: str, *, hang: int = 2) -> str:
+def wrapped_for(stream: IO[str], text: str) -> str:
     """Return the text in lines that fit the stream's terminal; unchanged if it has none."""
     from haop.model.wrapping import wrap
 
-    return wrap(text, width, hang=hang) if (width := screen_width(stream)) else text
+    return wrap(text, width) if (width := screen_width(stream)) else text
 
 
 class _WrappingStream(io.TextIOWrapper):
     def write(self, text: str) -> int:
         # typer writes empty bytes to tell a binary stream from a text stream, and expects this stream's TypeError.
-        super().write(wrapped_for(self, text) if text else text)
+        # A text with escape codes comes from rich, and is wrapped already.
+        super().write(wrapped_for(self, text) if text and "\x1b" not in text else text)
         return len(text)

@@ -1,9 +1,8 @@
-"""Line breaks for a terminal: between words, and never within a command, so that it can be copied."""
+"""Marks the commands in a text, so that `textwrap` and rich break no line within them and they can be copied."""
 
 import re
-import unicodedata
+import textwrap
 from collections.abc import Iterator
-from typing import NamedTuple
 
 # Messages do not mark their commands. One begins with a program or an SQL verb, and ends where the sentence goes on.
 _PROGRAM = re.compile(
@@ -20,53 +19,45 @@ _PROSE = re.compile(
     "|here|if|in|instead|into|is|it|its|may|must|needs|no|not|of|on|only|or|so|than|that|the|their|them|then|there"
     "|these|this|to|until|was|were|what|when|where|which|while|will|with|without|would|you|your|·"
 )
-_UNIT = re.compile(r"(?:m?s|min|h|d|[kMGT]?i?B|%)\W*")
+_UNIT = re.compile(r"(?:m?s|min|h|d|[kKMGT]?i?B|Bytes|%)\W*")
 _WORD = re.compile(r"[^ ]+")
 _QUOTED = re.compile(r"""(?<!\w)(?:"[^"]*"|'[^']*'|`[^`]*`)|(?<=\w)\([^()]*\)""")
 _LABEL = re.compile(r" *(?:(?:[-+*✓✗]|\d+\.|(?i:error|hint|info|plan|warning):) +)")
 _COLUMN_GAP = re.compile(r"(?<=\S) {2,}(?=\S)")
-_INVISIBLE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r")
-
-
-class Piece(NamedTuple):
-    """The part of a line that goes on one row of the screen."""
-
-    indent: int
-    start: int
-    end: int
+_GLUE = "\0"  # No message has it, and no library breaks a line at it.
 
 
 def wrap(text: str, width: int, *, hang: int = 2) -> str:
-    """Break the lines that are wider than `width`; see `split_into_rows`. Colour codes take no room.
+    """Break the lines that are wider than `width`. A word or a command that is wider stays whole.
+
+    Further rows begin below the text that follows a label or a column; without one, `hang` columns further in.
 
     >>> print(wrap("hint:  to see why it has failed: haop logs --node db1; then repeat it", 40))
     hint:  to see why it has failed:
            haop logs --node db1; then repeat
            it
     """
-    return "\n".join(line if _is_short(line, width) else _wrap_line(line, width, hang) for line in text.split("\n"))
+    return "\n".join(row for line in text.split("\n") for row in _rows(line, width, hang))
 
 
-def split_into_rows(line: str, width: int, *, hang: int = 2) -> list[Piece]:
-    """Split one line into the rows of a screen of this width.
-
-    A word or a command that is wider than the screen has a row of its own, and stays whole.
-
-    Further rows begin below the text that follows a label or a column; without one, `hang` columns further in.
-    """
-    if display_width(line) <= width or not (spans := [*unbreakable_spans(line)]):
-        return [Piece(0, 0, len(line))]
-    margin = _margin(line, width, hang)
-    rows: list[Piece] = []
-    for start, end in spans:
-        if rows and rows[-1].indent + display_width(line[rows[-1].start : end]) <= width:
-            rows[-1] = rows[-1]._replace(end=end)
-            continue
-        indent, room = margin if rows else start, width - display_width(line[start:end])
-        if indent > room:
-            indent = min(indent, 2, room if room >= 0 else 2)
-        rows.append(Piece(indent, start, end))
-    return rows
+def _rows(line: str, width: int, hang: int) -> list[str]:
+    if len(line) <= width:
+        return [line]
+    glued = [*line]
+    for start, end in unbreakable_spans(line):
+        glued[start:end] = line[start:end].replace(" ", _GLUE)
+    rows = textwrap.wrap(
+        "".join(glued),
+        width,
+        subsequent_indent=" " * _margin(line, width, hang),
+        break_long_words=False,
+        break_on_hyphens=False,
+        expand_tabs=False,
+        replace_whitespace=False,
+    )
+    # A command that does not fit beside the margin begins further left.
+    rows = [row if len(row) <= width or row[0] != " " else f"  {row.lstrip(' ')}" for row in rows]
+    return [row.replace(_GLUE, " ") for row in rows] or [""]
 
 
 def unbreakable_spans(line: str) -> Iterator[tuple[int, int]]:
@@ -94,17 +85,6 @@ def unbreakable_spans(line: str) -> Iterator[tuple[int, int]]:
             kept_until = _end_of_quotes(line, max(match.start(), kept_until), match.end())
         previous, end = word, match.end()
     yield from [(start, end)] if previous else []
-
-
-def display_width(text: str) -> int:
-    """Return the width of a text on the screen.
-
-    >>> display_width("niño"), display_width("注文")
-    (4, 4)
-    """
-    if text.isascii():
-        return len(text)
-    return sum(0 if unicodedata.combining(each) else 1 + (unicodedata.east_asian_width(each) in "WF") for each in text)
 
 
 def _continues(previous: str, word: str, *, is_sql: bool) -> bool:
@@ -144,21 +124,3 @@ def _margin(line: str, width: int, hang: int) -> int:
     if label := _LABEL.match(line):
         return label.end()
     return len(line) - len(line.lstrip(" ")) + hang
-
-
-def _is_short(line: str, width: int) -> bool:
-    return len(line) <= width and line.isascii()
-
-
-def _wrap_line(line: str, width: int, hang: int) -> str:
-    hidden = {index for code in _INVISIBLE.finditer(line) for index in range(*code.span())}
-    visible = [index for index in range(len(line)) if index not in hidden]
-    plain = _INVISIBLE.sub("", line)
-    if display_width(plain) <= width:
-        return line
-    rows, done = [], 0
-    for indent, start, end in split_into_rows(plain, width, hang=hang):
-        codes = "".join(_INVISIBLE.findall(line, done, visible[start]))  # those among the spaces that are dropped
-        done = visible[end - 1] + 1
-        rows.append(codes + " " * indent + line[visible[start] : done])
-    return "\n".join(rows) + "".join(_INVISIBLE.findall(line, done))

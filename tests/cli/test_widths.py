@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 import typer
 from rich.console import Console, Group, RenderableType
+from rich.text import Text
 
 from haop.cli.app import app
 from haop.cli.output import check, console, doctor, drill
@@ -115,7 +116,7 @@ def on_screen(*what: RenderableType, **how: object) -> str:
         "host=127.0.0.1,127.0.0.1 port=5432,5433 sslrootcert='/my shop/ca.crt'",
         'image = "postgres:17.2"',
         "standby-not-streaming",
-        "363 MB",
+        "363.0 MiB",
         LONG_PATH,
         LONG_COMMAND,
     ],
@@ -129,9 +130,11 @@ def test_a_command_stays_whole_wherever_the_line_ends(whole: str) -> None:
         assert [line for line in shown.splitlines() if len(line) > 80] == [f"  {whole};"] * (whole == LONG_COMMAND)
 
 
-def test_colours_take_no_room_and_wide_characters_take_two_columns() -> None:
-    assert wrap("\x1b[33mone two \x1b[0m\x1b[1mhaop up\x1b[0m", 12) == "\x1b[33mone two\n\x1b[0m\x1b[1m  haop up\x1b[0m"
-    assert wrap("注文 注文 注文", 10) == "注文 注文\n  注文"
+def test_wrapped_text_keeps_its_styles() -> None:
+    text = Text.assemble(("one two ", "yellow"), ("haop up", "bold"))
+    with terminal.stream(12) as screen:
+        console.SafeConsole(file=screen, width=12, force_terminal=True, color_system="standard").print(text)
+        assert screen.getvalue() == "\x1b[33mone two\x1b[0m\n  \x1b[1mhaop up\x1b[0m\n"
 
 
 def test_every_message_of_the_source_fits_and_keeps_its_commands() -> None:

@@ -6,6 +6,8 @@ from math import ceil
 from pathlib import Path
 from typing import Any
 
+from rich.cells import cell_len
+
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cli.output import Result
@@ -14,7 +16,7 @@ from haop.model import catalogue
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds
-from haop.model.wrapping import display_width, wrap
+from haop.model.wrapping import wrap
 from haop.steps.adoption import memory
 from haop.steps.adoption.facts import AdoptionPlan, Remark
 from haop.steps.adoption.repair import RepairPlan
@@ -210,7 +212,7 @@ def _run_in_note(remark: Remark) -> str:
 
 def _rows(*lines: str) -> int:
     """The terminal itself breaks a path or a command that is wider than the screen."""
-    return sum(ceil(display_width(row) / _COLUMNS) for row in wrap("\n".join(lines), _COLUMNS).splitlines())
+    return sum(ceil(cell_len(row) / _COLUMNS) for row in wrap("\n".join(lines), _COLUMNS).splitlines())
 
 
 def _wrong_folder(plan: AdoptionPlan, named_alone: str | None) -> Iterator[str]:

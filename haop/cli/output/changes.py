@@ -8,6 +8,8 @@ from datetime import UTC, datetime
 from functools import lru_cache, partial
 from itertools import chain, islice
 
+from rich.cells import cell_len
+
 from haop.backup.changes.bursts import DEFINITION_PAUSE, Burst, Entries, Routine, WholeBursts
 from haop.backup.changes.model import (
     FEW_ROWS,
@@ -32,7 +34,6 @@ from haop.cli.output.change_texts import database_name, describe, describe_routi
 from haop.cli.output.console import warn
 from haop.cli.screen import wrapped_for
 from haop.model.text import one_line
-from haop.model.wrapping import display_width
 from haop.system.clock import SYSTEM_CLOCK
 
 _BATCH = 1000
@@ -118,7 +119,7 @@ class _Table:
         databases = (database_name(each.database, each.database_oid) for each in sample)
         self._margin = margin
         self._commit = max(10, *(len(str(each.commit)) + len("..") * has_bursts for each in sample))
-        self._database = min(20, max(8, *map(display_width, databases)))
+        self._database = min(20, max(8, *map(cell_len, databases)))
         self._day, _ = _day_and_time(int(SYSTEM_CLOCK.now().timestamp()))
         self.heading = self._line("", "Commit", "Time", "Database", "What")
 
@@ -260,7 +261,7 @@ def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
 
 @lru_cache(maxsize=256)
 def _padded(text: str, width: int) -> str:
-    return text + " " * (width - display_width(text))
+    return text + " " * (width - cell_len(text))
 
 
 @lru_cache(maxsize=4)

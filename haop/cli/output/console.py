@@ -17,13 +17,12 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.live import Live
 from rich.segment import Segment
 from rich.spinner import Spinner
-from rich.style import Style
 from rich.text import Text
 
-from haop.cli.screen import screen_width, wrapped_for
+from haop.cli.screen import screen_width
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
-from haop.model.wrapping import split_into_rows
+from haop.model.wrapping import wrap
 from haop.system.progress import showing_waits
 from haop.system.waiting import repeat_in_background
 
@@ -79,11 +78,13 @@ ERR = _ProgressConsole(stderr=True, highlight=False, markup=False, emoji=False)
 
 
 def _wrapped(text: Text, width: int, *, hang: int) -> Text:
-    rows = [
-        Text(" " * indent).append_text(line[start:end])
-        for line in text.split(allow_blank=True)
-        for indent, start, end in split_into_rows(line.plain, width, hang=hang)
-    ]
+    """Return the text with the line breaks of `wrap`, and with its styles."""
+    rows, end = [], 0
+    for row in wrap(text.plain, width, hang=hang).split("\n"):
+        words = row.lstrip(" ")
+        start = text.plain.index(words, end)
+        end = start + len(words)
+        rows.append(Text(" " * (len(row) - len(words))).append_text(text[start:end]))
     return text.blank_copy("\n").join(rows)
 
 
@@ -121,17 +122,14 @@ def print_log(line: LogLine, colour: str, times: int = 1, *, dated: bool = False
 
 
 def print_plain(*parts: tuple[str, str]) -> None:
-    """Print a line of (text, style) pairs, wrapped only on a terminal. Much faster than rich's layout, for long logs.
+    """Print a line of (text, style) pairs. Off a terminal it skips rich's layout, which is too slow for long logs.
 
     Control characters are escaped: clients can write them into the log.
     """
-    styled = OUT.is_terminal and not OUT.no_color
-    line = "".join(_styled(text, style) if styled else escape_controls(text) for text, style in parts)
-    OUT.file.write((wrapped_for(OUT.file, line, hang=4) if OUT.is_terminal else line) + "\n")
-
-
-def _styled(text: str, style: str) -> str:
-    return Style.parse(style).render(escape_controls(text))
+    if OUT.is_terminal:
+        OUT.print(Text.assemble(*((escape_controls(text), style) for text, style in parts)), soft_wrap=True)
+    else:
+        OUT.file.write(escape_controls("".join(text for text, _ in parts)) + "\n")
 
 
 class Steps:

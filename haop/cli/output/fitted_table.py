@@ -1,6 +1,7 @@
-"""Tables that fit the terminal: the least important columns are dropped first, no cell is cut."""
+"""Chooses the columns of a table that fit the terminal, the most important first. rich measures and draws it."""
 
-from collections.abc import Iterator, Sequence
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rich import box
@@ -37,35 +38,45 @@ class FittedTable:
         self.rows.append(cells)
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Draw the table for rich: multi-word headings are wrapped first, then columns are dropped."""
-        shown = list(range(len(self.columns)))
-        on_screen = bool(screen_width(console.file))
-        least = [self._widest_word(index) if on_screen else 0 for index in shown]
-        wrap_headings = self._width(shown, least, wrap_headings=False) > options.max_width
-        for index in sorted((i for i in shown if self.columns[i].drop_order), key=lambda i: self.columns[i].drop_order):
-            if self._width(shown, least, wrap_headings=wrap_headings) <= options.max_width:
-                break
-            shown.remove(index)
-        spare = options.max_width - self._width(shown, least, wrap_headings=wrap_headings)
-        if on_screen and spare < 0:
-            yield from self._stacked(shown)
-            return
-        table = self._table(shown, wrap_headings=wrap_headings, fits=spare >= 0)
-        if on_screen:  # rich would share the room evenly, whatever the longest word of a column
-            wrapping = [index for index in shown if self.columns[index].wraps]
-            for index in wrapping:
-                longest = self._longest(index, wrap_headings=wrap_headings)
-                width = max(least[index], _WRAPPED_WIDTH) + spare // len(wrapping)
-                table.columns[shown.index(index)].width = min(longest, width)
-        yield table
+        """Draw the first layout that fits: sentences wrap first, then headings, and then columns are dropped."""
+        shown, is_on_screen = [*range(len(self.columns))], bool(screen_width(console.file))
+        sentences = {
+            index: max(_WRAPPED_WIDTH, self._widest_word(index) if is_on_screen else 0)
+            for index in shown
+            if self.columns[index].wraps
+        }
+        layouts = [(shown, {}, " "), (shown, sentences, " "), (shown, sentences, "\n")]
+        for dropped in sorted(shown, key=lambda index: self.columns[index].drop_order):
+            if self.columns[dropped].drop_order:
+                shown = [index for index in shown if index != dropped]
+                layouts.append((shown, sentences, "\n"))
+        for layout in layouts:
+            table = self._table(*layout)
+            if console.measure(table, options=options.update_width(sys.maxsize)).maximum <= options.max_width:
+                table.expand = any(column.ratio for column in table.columns)
+                return [table]
+        if is_on_screen:
+            return self._stacked(shown)
+        for column in table.columns:
+            column.no_wrap, column.width = False, None
+        return [table]
 
-    def _heading(self, index: int, *, wrap_headings: bool) -> str:
-        heading = self.columns[index].heading
-        return heading.replace(" ", "\n") if wrap_headings else heading
-
-    def _longest(self, index: int, *, wrap_headings: bool) -> int:
-        cells = [self._heading(index, wrap_headings=wrap_headings), *(str(row[index]) for row in self.rows)]
-        return max(cell_len(line) for cell in cells for line in cell.splitlines() or [""])
+    def _table(self, shown: Sequence[int], least_widths: Mapping[int, int], heading_gap: str) -> Table:
+        """Return a table in which only the columns with a least width wrap. They share the room if it expands."""
+        table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
+        for index in shown:
+            wraps = index in least_widths and any(cell_len(str(row[index])) > least_widths[index] for row in self.rows)
+            table.add_column(
+                self.columns[index].heading.replace(" ", heading_gap),
+                justify="right" if self.columns[index].numeric else "left",
+                overflow="fold",
+                no_wrap=not wraps,
+                width=least_widths[index] if wraps else None,
+                ratio=1 if wraps else None,
+            )
+        for row in self.rows:
+            table.add_row(*(row[index] for index in shown))
+        return table
 
     def _widest_word(self, index: int) -> int:
         """Return the width of a column's widest word; a command counts as one word."""
@@ -73,41 +84,17 @@ class FittedTable:
         return max((cell_len(line[start:end]) for line in lines for start, end in unbreakable_spans(line)), default=0)
 
     def _stacked(self, shown: Sequence[int]) -> Iterator[Text]:
-        """Render a table that cannot fit: the short cells of a row on one line, and its sentences below them."""
-        short = {index: self._longest(index, wrap_headings=False) for index in shown if not self.columns[index].wraps}
-
-        def line(cells: Sequence[str | Text]) -> Text:
-            text = Text(" ")
-            for index, width in short.items():
-                padding = " " * (width - cell_len(str(cells[index])))
-                cell = (padding, cells[index]) if self.columns[index].numeric else (cells[index], padding)
-                text.append_text(Text.assemble(*cell, "  "))
-            text.rstrip()
-            return text
-
-        yield line([Text(column.heading, "bold") for column in self.columns])
-        for row in self.rows:
-            yield line(row)
-            for cell in (row[index] for index in shown if index not in short):
+        """Render a table whose cells would cut a command: a row's short cells on one line, its sentences below."""
+        short = [index for index in shown if not self.columns[index].wraps]
+        headings = tuple(Text(column.heading, "bold") for column in self.columns)
+        widths = {index: max(cell_len(str(row[index])) for row in (headings, *self.rows)) for index in short}
+        for row in (headings, *self.rows):
+            line = Text(" ")
+            for index, width in widths.items():
+                padded = Text.assemble(row[index])
+                padded.align("right" if self.columns[index].numeric else "left", width)
+                line.append_text(padded).append("  ")
+            line.rstrip()
+            yield line
+            for cell in (row[index] for index in shown if index not in short and row is not headings):
                 yield from (Text.assemble("   ", part) for part in Text.assemble(cell).split() if part)
-
-    def _width(self, shown: Sequence[int], least: Sequence[int], *, wrap_headings: bool) -> int:
-        def width(index: int) -> int:
-            longest = self._longest(index, wrap_headings=wrap_headings)
-            return min(longest, max(least[index], _WRAPPED_WIDTH)) if self.columns[index].wraps else longest
-
-        return sum(width(index) + 2 for index in shown) + 1  # padding and separator of each column; left margin
-
-    def _table(self, shown: Sequence[int], *, wrap_headings: bool, fits: bool) -> Table:
-        table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
-        for index in shown:
-            column = self.columns[index]
-            table.add_column(
-                self._heading(index, wrap_headings=wrap_headings),
-                justify="right" if column.numeric else "left",
-                overflow="fold",
-                no_wrap=fits and not column.wraps,
-            )
-        for row in self.rows:
-            table.add_row(*(row[index] for index in shown))
-        return table
