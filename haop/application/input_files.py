@@ -11,6 +11,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.yaml_nodes import Node, YamlError
 from haop.core.project import env_file
+from haop.model import saved_text
 
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
 
@@ -24,7 +25,7 @@ def find(project: ComposeProject) -> tuple[list[str], list[str]]:
     env_files = project.env_files or [f"{project.folder}/.env"]
     for file in env_files:
         with suppress(OSError, UnicodeError):
-            variables |= env_file.values(Path(file).read_text(encoding="utf-8-sig"))
+            variables |= env_file.values(saved_text.decode(Path(file).read_bytes()))
     variables |= {**os.environ, "HOME": "~", "PWD": "."}
     files = [path_origins.relative(each, project.folder) for each in (*project.files, *env_files)]
     pending, contexts = [(each, project.folder) for each in project.files], list[str]()
@@ -44,7 +45,7 @@ def find(project: ComposeProject) -> tuple[list[str], list[str]]:
 def _references(file: Path) -> Iterator[tuple[str, str]]:
     """Yield the kind and the text of each path in a Compose file."""
     with suppress(OSError, UnicodeError, YamlError):  # Compose has read the files that matter
-        for document in yaml_nodes.parse(file.read_text(encoding="utf-8-sig")).children:
+        for document in yaml_nodes.parse(saved_text.decode(file.read_bytes())).children:
             top = document.entries()
             yield from (("compose", each) for each in _paths(top.get("include"), "path"))
             yield from (("env", each) for each in _paths(top.get("include"), "env_file"))

@@ -16,6 +16,7 @@ from haop.application.markers import OVERRIDE_BLOCK
 from haop.application.override import Override
 from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.errors import HaopError, Refused
+from haop.model import saved_text
 from haop.model.hint import Hint
 from haop.model.named_folder import folder_in
 from haop.system import state_file
@@ -120,8 +121,15 @@ def file_with_override(folder: Path) -> Path | None:
     return next((file for file in sorted(folder.glob("*.y*ml")) if OVERRIDE_BLOCK.search(_content(file))), None)
 
 
+def require_utf8(file: Path) -> None:
+    """Refuse a file that is not UTF-8: Compose also reads UTF-16, but haop edits the file's bytes."""
+    if not (encoding := saved_text.encoding_of(_content(file))).startswith("utf-8"):
+        raise Refused(f"haop cannot edit {file}: it is saved as {encoding.upper()}", hint="save it as UTF-8")
+
+
 def require_separable(override: Override) -> None:
     """Refuse if the file has the override among the user's own keys, without the markers that tell them apart."""
+    require_utf8(Path(override.file))
     content = _content(Path(override.file))
     if markers.has_override_keys(content) and not OVERRIDE_BLOCK.search(content):
         raise Refused(

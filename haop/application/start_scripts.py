@@ -4,7 +4,6 @@ One reading serves shell, make, just, Task, npm and systemd: a variable stands f
 in its file, or in `.env`.
 """
 
-import codecs
 import json
 import os
 import re
@@ -15,6 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
+
+from haop.model import saved_text
 
 _SECONDS, _DEPTH, _ENTRIES, _FILE_BYTES, _LINE_LENGTH, _EXPANSIONS = 5.0, 3, 2000, 2**19, 2000, 100
 _SKIPPED_FOLDERS = {".git", ".haop", ".venv", "venv", "node_modules", "vendor", "site-packages", "__pycache__"}
@@ -125,8 +126,7 @@ def _read_script(script: Path) -> str:
     with suppress(OSError):
         if script.is_file() and script.stat().st_size <= _FILE_BYTES:
             content = script.read_bytes()
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")
+    return saved_text.decode(content, "replace")
 
 
 def _variables(lines: Sequence[str]) -> dict[str, list[str]]:

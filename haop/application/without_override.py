@@ -13,6 +13,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.declared import DeclaredProject
 from haop.application.override import Override
 from haop.application.records import FILE_WITHOUT_OVERRIDE
+from haop.model import saved_text
 
 
 def service(override: Override, private: Path) -> Mapping[str, Any]:
@@ -39,5 +40,5 @@ def user_project(override: Override, private: Path) -> Iterator[ComposeProject]:
     file, stripped = Path(override.file), FILE_WITHOUT_OVERRIDE.named(str(os.getpid())).path(private)
     text = override_file.user_text(file)
     files = [str(stripped) if each == override.file else each for each in override_file.compose_files(override)]
-    with compose_project.private_file(stripped, text.decode() if text.strip() else "services: {}"):
+    with compose_project.private_file(stripped, saved_text.decode(text, "replace") if text.strip() else "services: {}"):
         yield replace(override.project, files=files)

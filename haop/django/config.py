@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.django.routes import ANY, PREFER_STANDBY, READ_WRITE
-from haop.model import authentication
+from haop.model import authentication, saved_text
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 
@@ -66,8 +66,8 @@ def from_environment(name: str) -> str | None:
     """
     if path := os.environ.get(f"{name}_FILE"):
         try:
-            return Path(path).read_text(encoding="utf-8").strip()
-        except (OSError, UnicodeDecodeError) as error:
+            return saved_text.decode(Path(path).read_bytes()).strip()
+        except (OSError, UnicodeError) as error:
             raise _error(f"{name}_FILE: {path} cannot be read ({error})") from None
     return os.environ.get(name) or None
 

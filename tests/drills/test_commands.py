@@ -42,7 +42,7 @@ def command(haop: Haop, shop: Cluster, *arguments: str) -> tuple[int, str, str]:
         (("run", "null", "--sql", "/dev/null"), "cannot read /dev/null: it is not a regular file"),
         (("run", "null", "--max-outage", "10ms"), "expected at least 1s"),
         (("run", "null", "--clients", "60", "--readers", "40"), "the clients of the drill need 103 connections"),
-        (("run", "null", "--sql", "/bin/true"), "cannot read /bin/true: not valid UTF-8"),
+        (("run", "null", "--sql", "/bin/true"), "is not valid UTF-8; save the file"),
     ],
 )
 def test_invalid_drill_is_refused_before_any_fault(

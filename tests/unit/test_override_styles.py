@@ -6,7 +6,7 @@ import sys
 import pytest
 import yaml
 
-from haop.application import markers, override_text
+from haop.application import markers, override_file, override_text
 from haop.errors import Refused
 from haop.model.named_folder import folder_in
 from haop.system.programs import run
@@ -203,3 +203,11 @@ def test_an_override_that_was_moved_below_the_users_own_key_services_is_edited()
 def test_the_usual_port_is_known_without_importing_the_parser():
     script = "import sys; from haop.application.override_text import port; print(port(''), 'yaml' in sys.modules)"
     assert run((sys.executable, "-c", script)).stdout.split() == ["5432", "False"]
+
+
+def test_only_a_compose_file_in_utf_8_gets_the_override(tmp_path):
+    (file := tmp_path / "compose.yaml").write_text("services: {}\n", encoding="utf-8-sig")
+    override_file.require_utf8(file)
+    file.write_text("services: {}\n", encoding="utf-16")
+    with pytest.raises(Refused, match="it is saved as UTF-16"):
+        override_file.require_utf8(file)

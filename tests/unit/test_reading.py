@@ -54,3 +54,20 @@ def test_key_that_was_uncommented_without_its_table_names_that_table(haop, shop,
     config.write_text(edited)
     done = haop("-C", "shop", "up")
     assert (count, done.code, f"{key} belongs to {table}" in done.err) == (1, 2, True), done
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_files_saved_on_windows_load_like_the_clean_ones(shop, encoding):
+    clean = load(shop)
+    texts = {name: f"# año\n{clean.text(name)}" for name in ("haop.toml", ".env")}
+    for name, text in texts.items():
+        (shop / name).write_bytes(text.encode(encoding))
+    saved = load(shop)
+    assert (saved.spec, {name: saved.text(name) for name in texts}) == (clean.spec, texts)
+
+
+@pytest.mark.parametrize("name", ["haop.toml", ".env"])
+def test_a_file_in_a_legacy_encoding_is_refused_with_its_line(haop, shop, name):
+    (shop / name).write_bytes(b"# one\n# a\xf1o\n" + (shop / name).read_bytes())
+    done = haop("-C", "shop", "up")
+    assert (done.code, name in done.err, "line 2 is not valid UTF-8" in done.err) == (2, True, True), done

@@ -28,6 +28,7 @@ from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import CONFIG
+from haop.model import saved_text
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 _FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))
@@ -216,7 +217,7 @@ def _as_written(path: str, project: ComposeProject, home: str) -> str:
     text = ""
     for file in project.files:
         with suppress(OSError):
-            text += Path(file).read_text(encoding="utf-8", errors="replace")
+            text += saved_text.decode(Path(file).read_bytes(), "replace")
     relative = path_origins.relative(path, project.folder)
     forms = (relative, path, f"~{path.removeprefix(home)}")
     written = (each for each in forms if re.search(rf"""[\s"'\[,]{re.escape(each)}/?[\s"':,}}]""", text))

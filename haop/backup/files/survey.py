@@ -50,7 +50,8 @@ def _enter_machine(home: str) -> None:
     # These import their libraries at the first call. Afterwards the paths of Python would lead to the machine's files.
     yaml_nodes.parse("a: b")
     env_file.values("A=b")
-    codecs.lookup("utf-8-sig")
+    for encoding in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"):
+        codecs.lookup(encoding)
     sys.path.clear()
     os.environ["HOME"] = home
     os.chroot(HOST)

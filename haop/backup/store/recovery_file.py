@@ -1,6 +1,5 @@
 """The recovery file: the one file that a user keeps elsewhere, with the address and the secrets of the store."""
 
-import codecs
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,6 +9,7 @@ from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.store.access import PASSWORD, STORE, VARIABLES, is_same_store, normalised_url, project_variables
 from haop.core.project import ENV, Project, env_file
 from haop.errors import Refused
+from haop.model import saved_text
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -101,11 +101,10 @@ def read(path: Path) -> dict[str, str]:
             content = file.read(_MOST_BYTES)
     except OSError as error:
         raise Refused(f"{path}: cannot be read ({error.strerror})") from error
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        return _parse(content.decode("utf-16" if is_wide else "utf-8-sig"))
-    except UnicodeError:
-        raise Refused(f"{path} is not text in UTF-8", hint="save the recovery file as plain text in UTF-8") from None
+        return _parse(saved_text.decode(content))
+    except UnicodeError as error:
+        raise Refused(f"{path}: cannot be read ({error})") from None
 
 
 def find(folder: Path, url: str) -> dict[str, str]:

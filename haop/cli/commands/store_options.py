@@ -27,6 +27,7 @@ from haop.backup.store.access import (
 from haop.cli.dialogue import Terminal
 from haop.core.cluster import command_lock
 from haop.errors import Refused
+from haop.model import saved_text
 
 
 def access(
@@ -163,7 +164,7 @@ def _private_key(text: str, folder: Path) -> str | None:
     if not os.path.isfile(path):  # noqa: PTH113 - a key is too long for a path, and pathlib would raise
         return None
     try:
-        content = path.read_text(encoding="utf-8-sig", errors="replace").strip()
+        content = "\n".join(saved_text.decode(path.read_bytes(), "replace").strip().splitlines())
     except OSError as error:
         raise Refused(f"the file that {KEY} names cannot be read ({error.strerror})") from None
     if not content.startswith(PRIVATE_KEY):

@@ -14,6 +14,7 @@ from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import Refused
+from haop.model import saved_text
 
 if TYPE_CHECKING:
     from haop.drills.scenarios.base import Drill
@@ -116,11 +117,11 @@ def _read_script(file: Path) -> str:
     try:
         with file.open("rb") as opened:
             content = opened.read(_MAX_SCRIPT_BYTES + 1)
-        text = content.decode()
+        text = saved_text.decode(content)
     except OSError as error:
         raise Refused(f"cannot read {file}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise Refused(f"cannot read {file}: not valid UTF-8") from error
+    except UnicodeError as error:
+        raise Refused(f"cannot read {file}: {error}") from error
     if len(content) > _MAX_SCRIPT_BYTES or not text.strip() or "\0" in text:
         raise Refused(f"cannot use {file}: expected SQL statements, at most 1 MiB")
     return text

@@ -144,8 +144,8 @@ def differs(opened: Project) -> bool:
     if not (opened.is_applied and opened.uses_folder):
         return False
     try:
-        return any(reading.read_bytes(opened.root / name) != opened.text(name).encode() for name in (CONFIG, ENV))
-    except (OSError, reading.LimitError):
+        return any(reading.read_as_saved(opened.root / name) != opened.text(name) for name in (CONFIG, ENV))
+    except (OSError, UnicodeError, reading.LimitError):
         return True
 
 

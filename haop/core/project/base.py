@@ -77,7 +77,7 @@ class Project:
             return self.env
         path = self.root / ENV
         try:
-            return reading.read_bytes(path).decode()
+            return reading.read_as_saved(path)
         except FileNotFoundError as error:
             hint = "restore it from your backup: it has the passwords of the running cluster"
             if self.spec.hosts:

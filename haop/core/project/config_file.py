@@ -8,6 +8,7 @@ from typing import Any
 
 from haop.core.project import Edit, Project
 from haop.errors import Refused
+from haop.model import saved_text
 from haop.model.config import reading
 from haop.system import state_file
 
@@ -30,11 +31,12 @@ def save_edits(project: Project) -> None:
 
 
 def _edit_file(path: Path, edits: list[Edit]) -> None:
-    text = before = reading.read_bytes(path).decode()
+    content = reading.read_bytes(path)
+    text = before = saved_text.decode(content)
     for edit in edits:
         text = edit.change(text)
     if text != before:
-        state_file.replace(path, text.encode(), mode=stat.S_IMODE(path.stat().st_mode))
+        state_file.replace(path, text.encode(saved_text.encoding_of(content)), mode=stat.S_IMODE(path.stat().st_mode))
 
 
 def tables(project: Project) -> dict[str, dict[str, Any]]:

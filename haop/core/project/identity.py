@@ -14,6 +14,7 @@ from haop.core.state import directory
 from haop.core.state.record import DOT_HAOP, Folders
 from haop.core.state.records.configuration import APPLIED, APPLIED_CONFIGURATION, PROJECT_FOLDER
 from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
+from haop.model import saved_text
 from haop.model.config import reading
 from haop.model.config.container import TABLE
 
@@ -66,11 +67,11 @@ def choose_records_folder(root: Path, state_directory: Path | None) -> Path:
 
 def cluster_id(env: bytes) -> str | None:
     """Return the cluster ID in the content of a `.env`, or None."""
-    if ID_KEY.encode() not in env:
+    if ID_KEY not in (text := saved_text.decode(env, "replace")):
         return None
     from haop.core.project import env_file  # noqa: PLC0415 - only a cluster in containers needs its library
 
-    return env_file.values(env.decode(errors="replace")).get(ID_KEY)
+    return env_file.values(text).get(ID_KEY)
 
 
 def read_cluster_id(folder: Path) -> str | None:

@@ -213,10 +213,10 @@ def _read_project(root: Path, state_directory: Path | None, source: Path, *edits
 
 def _read_text(path: Path) -> str:
     try:
-        return reading.read_bytes(path).decode()
+        return reading.read_as_saved(path)
     except FileNotFoundError as error:
         raise BadConfiguration(f"{path} is missing", hint="write the applied one again: haop join") from error
-    except (OSError, UnicodeDecodeError, reading.LimitError) as error:
+    except (OSError, UnicodeError, reading.LimitError) as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
 
 

@@ -30,7 +30,7 @@ class SharedConfiguration:
         """Return the text of the project's or its folder's `.env`, whichever fits the signature in etcd; else None."""
         texts = [project.text(ENV)]
         with suppress(OSError, ValueError):
-            texts.append(reading.read_bytes(project.root / ENV).decode())
+            texts.append(reading.read_as_saved(project.root / ENV))
         return next(
             (text for text in texts if _signature(project, reading.normalise_text(text)) == self.env_signature), None
         )

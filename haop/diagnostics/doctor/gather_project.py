@@ -22,6 +22,7 @@ from haop.diagnostics.doctor import gather_files
 from haop.diagnostics.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
+from haop.model import saved_text
 from haop.model.finding import Gap
 from haop.system import privileges
 from haop.system.programs import run
@@ -159,7 +160,7 @@ def _links(project: Project) -> Iterator[tuple[str, str]]:
 def _leaks(project: Project, passwords: tuple[str, ...]) -> Iterator[str]:
     for path in (project.root / CONFIG, *sorted(project.stack.glob("*"))):
         try:
-            text = path.read_text(encoding="utf-8", errors="replace")
+            text = saved_text.decode(path.read_bytes(), "replace")
         except OSError:
             continue
         if any(password in text for password in passwords):
@@ -176,7 +177,7 @@ def _stack(cluster: Cluster) -> StackFacts | Gap:
             return StackFacts(mounts_missing=True)
         changes = render.compare(project, cluster.stack())
         edited = render.edited(project, changes)
-    except (HaopError, OSError, UnicodeDecodeError) as problem:
+    except (HaopError, OSError, UnicodeError) as problem:
         return Gap(f"stack/ cannot be compared: {problem}", failed=True)
     missing = is_mounted and not bundle.is_written(project)
     return StackFacts(stale=tuple(n for n in changes.diffs if n not in edited), edited=edited, mounts_missing=missing)

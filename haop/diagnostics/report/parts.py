@@ -23,6 +23,7 @@ from haop.core.project import CONFIG, ENV, Event, Project, Secrets
 from haop.diagnostics.report import configuration, logs, stored_secrets
 from haop.diagnostics.report.redaction import Redactor
 from haop.errors import BadConfiguration, HaopError
+from haop.model import saved_text
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
@@ -239,9 +240,9 @@ def _docker() -> str:
 
 
 def _read(path: Path) -> str:
-    with os.fdopen(private_files.open_regular(path), encoding="utf-8-sig", errors="replace") as file:
+    with os.fdopen(private_files.open_regular(path), "rb") as file:
         reading.require_size(os.fstat(file.fileno()).st_size)
-        return file.read()
+        return reading.normalise_text(saved_text.decode(file.read(), "replace"))
 
 
 def _attempt(read: Callable[[], T]) -> T | Exception:

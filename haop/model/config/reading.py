@@ -6,6 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from haop.model import saved_text
+
 MAX_BYTES = 64 * 2**20
 MAX_DEPTH = 100
 _TOO_DEEP = f"its tables and lists are nested more than {MAX_DEPTH} deep"
@@ -38,12 +40,17 @@ def require_size(size: int) -> None:
         raise LimitError(f"it is larger than {MAX_BYTES >> 20} MiB")
 
 
+def read_as_saved(path: Path) -> str:
+    """Read a configuration file as text, with its line ends unchanged. Raises the errors of `read_text`."""
+    return saved_text.decode(read_bytes(path))
+
+
 def read_text(path: Path) -> str:
     """Read a configuration file as text, without a byte order mark and with Unix line ends.
 
-    Raises the errors of `read_bytes`, and `UnicodeDecodeError` if the file is not UTF-8.
+    Raises the errors of `read_bytes`, and `UnicodeError` if the file is not text.
     """
-    return normalise_text(read_bytes(path).decode())
+    return normalise_text(read_as_saved(path))
 
 
 def normalise_text(text: str) -> str:

@@ -65,6 +65,7 @@ def choose_file(
             if served[candidate] == of_database:  # no file can be better, and each costs a run of Compose
                 break
     file = max(served, key=lambda each: len(served[each]))
+    override_file.require_utf8(Path(file))
     project = replace(started, files=[each for each in files if each == file or _is_user_file(each, override)])
     backup = override_file.backup_path(file, root) if _is_user_file(file, override) else None
     if file == override.file and override_file.is_written(override):

@@ -34,6 +34,7 @@ from haop.core.project import CONFIG, adopted_projects, env_file, load, location
 from haop.core.runtimes.compose import spare_ports
 from haop.core.runtimes.local.processes import port_holder
 from haop.errors import CommandFailed, Refused
+from haop.model import saved_text
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.steps.adoption import dump, memory, override_placement, override_setup, problems, renamed, rules
@@ -413,9 +414,9 @@ def read_passfile(passfile: Path) -> tuple[str, ...]:
         Refused: the file cannot be read, or contains no password.
     """
     try:
-        lines = passfile.read_text(encoding="utf-8-sig").splitlines()
-    except (OSError, UnicodeDecodeError) as error:
-        raise Refused(f"cannot read {passfile}: {getattr(error, 'strerror', None) or 'not valid UTF-8'}") from error
+        lines = saved_text.decode(passfile.read_bytes()).splitlines()
+    except (OSError, UnicodeError) as error:
+        raise Refused(f"cannot read {passfile}: {getattr(error, 'strerror', None) or error}") from error
     entries = (re.fullmatch(rf"(?!#)(?:{_FIELD}:){{4}}(.+)", line) for line in lines)
     if not (found := tuple(re.sub(r"\\(.)", r"\1", entry[1]) for entry in entries if entry)):
         raise Refused(f"{passfile} has no password", hint="write a line for each role: *:*:*:ROLE:PASSWORD")

@@ -7,6 +7,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
+from haop.model import saved_text
+from haop.model.config import reading
+
 _SHELLS = {"sh", "bash", "ash", "dash"}
 _SHORT_OPTIONS = {"-B": "shared_buffers", "-N": "max_connections", "-S": "work_mem", "-p": "port"}
 _LINE = re.compile(r"\s*([A-Za-z_][\w.]*)(?:\s*=\s*|\s+)(?:'((?:[^'\\]|\\.|'')*)'|([^\s#']+))\s*(?:#.*)?")
@@ -30,7 +33,7 @@ class MountedFiles:
         try:
             if not source.is_file():  # a pipe would block
                 raise FileNotFoundError(path)
-            return source.read_text(encoding="utf-8-sig", errors="replace")
+            return reading.normalise_text(saved_text.decode(source.read_bytes(), "replace"))
         except PermissionError:
             self.has_failed = True
             raise

@@ -28,7 +28,7 @@ from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Sta
 from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.guard import config as guard
-from haop.model import named_folder
+from haop.model import named_folder, saved_text
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import only_up
 from haop.model.server import Role
@@ -247,7 +247,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False
     with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
-        name = other_machine.parse_spec((root / CONFIG).read_text(encoding="utf-8")).name
+        name = other_machine.parse_spec(saved_text.decode((root / CONFIG).read_bytes())).name
         one_shot = Containers(name, None).inspect(bundle.APPLY)
         is_elsewhere = one_shot and preflight.project_folder_of(one_shot) != str(root)
         if (
