@@ -24,6 +24,17 @@ class Finding:
     message: str
     node: str | None = None
     hint: str | None = None
+    is_optional: bool = False  # The hint is only advice, so `haop status --strict` does not exit with 3 for it.
+
+    def document(self) -> dict[str, str | None]:
+        """Return the keys that JSON documents and records have."""
+        return {
+            "code": self.code,
+            "severity": self.severity,
+            "message": self.message,
+            "node": self.node,
+            "hint": self.hint,
+        }
 
 
 NOT_EXAMINED = "not-examined"
@@ -37,6 +48,11 @@ class Gap:
     failed: bool = False  # the attempt ended in an error; else there is nothing to examine, as on a stopped node
     is_password_rejected: bool = False
     applies: bool = True  # False: the check is not for this kind of cluster
+
+
+def advice(*, code: str, message: str, hint: str, node: str | None = None) -> Finding:
+    """Return a note whose hint the operator need not follow."""
+    return Finding(code=code, severity=Severity.INFO, message=message, node=node, hint=hint, is_optional=True)
 
 
 def not_examined(part: str, why: str) -> Finding:

@@ -5,7 +5,7 @@ further failover, and writes that fail again are each a new incident. Lost commi
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -250,7 +250,7 @@ class Incident:
         """Return what the messages have said, as JSON, for the notifier that continues the incident."""
         return {
             "causes": [
-                {"finding": asdict(cause.finding), "at": cause.since.isoformat(), "told": cause.is_told}
+                {"finding": cause.finding.document(), "at": cause.since.isoformat(), "told": cause.is_told}
                 for cause in self._causes.values()
                 if cause.was_told
             ],

@@ -1,7 +1,7 @@
 """Turns a series of observations into messages: each event once, each lasting finding once, and its recovery. Pure."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Any, TypeAlias
@@ -205,7 +205,12 @@ class Tracker:
             "events": {key: at.isoformat() for key, at in self._events.items()},
             "incident": self._incident.document(),
             "problems": [
-                {"alert": it.alert.name, "finding": asdict(it.finding), "at": it.since.isoformat(), "drill": it.drill}
+                {
+                    "alert": it.alert.name,
+                    "finding": it.finding.document(),
+                    "at": it.since.isoformat(),
+                    "drill": it.drill,
+                }
                 for it in self._problems.values()
                 if it.notified
             ],

@@ -107,7 +107,7 @@ def _check(diagnosis: Diagnosis) -> dict[str, Any]:
         "title": diagnosis.title,
         "outcome": str(diagnosis.outcome),
         "why": diagnosis.why,
-        "findings": [asdict(finding) for finding in diagnosis.findings],
+        "findings": [finding.document() for finding in diagnosis.findings],
         "not_examined": list(diagnosis.gaps),
     }
 

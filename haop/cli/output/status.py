@@ -263,7 +263,7 @@ def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
 
 def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
     """Return the findings as JSON, the same in status, check, doctor and guard status."""
-    return [asdict(finding) for finding in findings]
+    return [finding.document() for finding in findings]
 
 
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
@@ -425,7 +425,7 @@ def result(
 
     Those that the operator has `accepted` do. The text shows neither kind as an error.
     """
-    to_do = strict and any(finding.hint for finding in assessment.findings)
+    to_do = strict and any(finding.hint and not finding.is_optional for finding in assessment.findings)
     problems = {finding.code for finding in assessment.findings if finding.severity is not Severity.INFO}
     is_tolerated = bool(tolerated) and problems <= {*tolerated}
     code = {Health.HEALTHY: 3 if to_do else 0, Health.DEGRADED: 0 if is_tolerated else 3}.get(assessment.health, 4)
