@@ -1,6 +1,5 @@
 """What starts the guard at boot: Docker if it is a service; else systemd, or else cron."""
 
-import sys
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,7 +7,7 @@ from typing import Literal, TypeAlias
 
 from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.guard import cron, process, systemd
+from haop.guard import cron, own_copy, process, systemd
 from haop.guard.records import INSTALL_OFFERED
 from haop.system import privileges
 from haop.system.programs import run
@@ -37,7 +36,7 @@ def starter(project: Project) -> Starter | None:
     if not found:
         return None
     program = _program(project, found)
-    return found if program == sys.executable or _can_import(program, "haop") else None
+    return found if program == own_copy.installed_python() or _can_import(program, "haop") else None
 
 
 def install_command(project: Project) -> str:
@@ -62,7 +61,7 @@ def obstacle(project: Project) -> tuple[str, str] | None:
     if found == "cron" and not cron.is_running():
         return "cron is not running", "enable the service cron or crond"
     program = _program(project, found)
-    if not _can_import(program, "haop.cli.guard_process"):
+    if not _can_import(program, "haop.cli.guard_process, haop.core.cluster"):
         return f"{found} would start {program}, which cannot run haop", _REINSTALL
     return None
 

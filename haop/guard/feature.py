@@ -12,7 +12,7 @@ from haop.core.project.placement import PlacementFailed
 from haop.core.state.records.configuration import Placement
 from haop.errors import HaopError
 from haop.guard import application_stack, boot, cron, own_container, process, service
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
@@ -35,6 +35,13 @@ class GuardFeature(Feature):
         return replace(placement, no_service=service.obstacle(cluster, progress))
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """Replace an outdated guard's container, and stop a process from before 0.7.0, which has recorded no digest.
+
+        The update has replaced the files of such a process, so it could fence a primary and then fail.
+        """
+        if (guard := process.running_guard(cluster.project)) and not (guard.code or guard.is_service):
+            with guard_hold.hold(cluster.project):
+                process.stop(cluster.project)
         if cluster.project.spec.guard_is_service:
             service.replace_outdated(cluster, NO_PROGRESS)
 
@@ -77,12 +84,10 @@ class GuardFeature(Feature):
             return
         yield from _not_a_service(cluster)
         if not boot.starter(cluster.project):
-            install = boot.install_command(cluster.project)
-            # Without a hint, which would change the exit code of `haop status --strict`.
-            yield Finding(
+            yield advice(
                 code="guard-not-installed",
-                severity=Severity.INFO,
-                message=f"the guard will not survive a reboot; to start it at boot: {install}",
+                message="the guard will not survive a reboot",
+                hint=f"to start it at boot: {boot.install_command(cluster.project)}",
             )
         if (guard := process.running_guard(cluster.project)) is None:
             lacks = "no automatic failover" if cluster.deployment.manages_nodes else _WITHOUT_WATCH
@@ -114,6 +119,12 @@ class GuardFeature(Feature):
                 severity=Severity.INFO,
                 message=f"the guard runs older code than this command (process {guard.pid}, since {guard.since})",
                 hint=only_up("restart it") + ("" if guard.is_service else "; under systemd: haop guard install"),
+            )
+        elif not (guard.copy or guard.is_service):
+            yield advice(
+                code="guard-without-copy",
+                message="the guard has no copy of haop, so an update could break it",
+                hint=f"see why in its log, {process.log(cluster.project)}; before an update: haop guard stop",
             )
         if why := process.stalled(cluster.project, guard):
             yield Finding(
@@ -150,7 +161,6 @@ def _start_or_stop(cluster: Cluster) -> None:
 def _not_a_service(cluster: Cluster) -> Iterator[Finding]:
     project = cluster.project
     if cluster.guarded and project.spec.guard.service and (why := project.placement.no_service):
-        # Without a hint, which would change the exit code of `haop status --strict`.
         message = f"the guard is a process of this machine, not a service: {why}"
         yield Finding(code="guard-not-a-service", severity=Severity.INFO, message=message)
 

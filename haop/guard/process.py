@@ -5,17 +5,17 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import haop
 from haop.core.cluster import Cluster
-from haop.core.project import CONFIG, ENV, Project, claims, guard_hold, locks
+from haop.core.project import CONFIG, ENV, Project, guard_hold, locks
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.guard import own_container, service
+from haop.guard import own_container, own_copy, service
 from haop.guard.config import STOP_SECONDS
 from haop.guard.records import GUARD_LOG, GUARD_STATUS, ROTATED_GUARD_LOG
 from haop.model.config import limits
@@ -31,10 +31,9 @@ STALLED_SECONDS = 20.0
 # `stop` sends it first, so that the guard can tell a command from a shutdown. A guard that is starting may ignore it.
 PLANNED_STOP = signal.SIGINT
 _BETWEEN_SIGNALS_SECONDS = 2.0
-_START_SECONDS = 30.0
+START_SECONDS = 120.0  # The first guard after an update or a boot copies haop.
 _LOG_LIMIT = 2**20
 _DEFAULT_PRIORITY = Priority()
-_PACKAGE = Path(haop.__file__).parent
 
 # Not the whole environment: the guard outlives the shell, and has no use for that shell's other secrets.
 _PREFIXES = ("HAOP_", "DOCKER_")
@@ -77,9 +76,9 @@ class GuardProcess:
     process: str | None  # distinguishes it from other processes that had the same pid
     since: str  # ISO 8601, UTC
     runs_with: str  # a digest of haop, haop.toml, .env and HAOP_PG_BINDIR
-    version: str = ""  # of haop; 0.1.0 does not record it
-    package: str = ""  # the folder of its code
-    modified: int = 0  # the last change of that code before the guard started, in nanoseconds since 1970
+    version: str = ""  # of haop
+    code: str = ""  # the digest of haop's package
+    copy: Path | None = None  # the copy of haop from which a process runs
     boot: str = ""  # the boot that `began` is counted from
     began: float = 0.0
     priority: Priority = _DEFAULT_PRIORITY
@@ -133,10 +132,9 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
         "began": now.seconds,
         "priority": asdict(priority),
         "version": haop.__version__,
-        "package": str(_PACKAGE),
-        "modified": _modified(),
+        "code": package.digest(),
+        "copy": str(own_copy.of_this_process() or ""),
         "service": own_container.is_service(project),
-        claims.HONOURED: True,
     }
     lock = GuardLock(project, record)
     if not lock.acquire():
@@ -166,8 +164,8 @@ def running_guard(project: Project) -> GuardProcess | None:
         began=float(record.get("began") or 0.0),
         priority=Priority.parse(record.get("priority")),
         version=str(record.get("version") or ""),
-        package=str(record.get("package") or ""),
-        modified=int(record.get("modified") or 0),
+        code=str(record.get("code") or ""),
+        copy=Path(record["copy"]) if record.get("copy") else None,
         is_service=bool(record.get("service")),
     )
 
@@ -229,12 +227,12 @@ def works(project: Project, guard: GuardProcess) -> bool:
 
 
 def runs_older_code(guard: GuardProcess) -> bool:
-    """Return whether the guard runs a lower version than this process, or the same one from replaced files."""
+    """Return whether the guard runs a lower version than this process, or is a process with an outdated copy."""
     if guard.version != haop.__version__:
         from packaging.version import Version  # noqa: PLC0415 - the versions are nearly always the same
 
         return Version(guard.version or "0") < Version(haop.__version__)
-    return guard.package == str(_PACKAGE) and guard.modified < _modified()
+    return not guard.is_service and (guard.code != package.digest() or _has_outdated_copy(guard))
 
 
 def ensure(project: Project) -> GuardProcess | None:
@@ -266,14 +264,21 @@ def ensure(project: Project) -> GuardProcess | None:
             raise HaopError(f"the guard ended at startup: {output}", hint="run it in the foreground: haop guard run")
         return running_guard(project)
 
-    return wait_until(
-        started, deadline=_START_SECONDS, pause=0.02, waiting_for="the guard to start", hint=f"see {path}"
-    )
+    return wait_until(started, deadline=START_SECONDS, pause=0.02, waiting_for="the guard to start", hint=f"see {path}")
 
 
 def is_current(project: Project, guard: GuardProcess | None) -> bool:
-    """Return whether the guard runs with the current haop.toml and .env; True if there is no guard."""
-    return guard is None or (guard.is_service, guard.runs_with) == (project.spec.guard_is_service, _digest(project))
+    """Return whether the guard runs with the current code, haop.toml and .env; True if there is no guard."""
+    if guard is None:
+        return True
+    has_same_files = guard.runs_with == _digest(project) and not _has_outdated_copy(guard)
+    return has_same_files and guard.is_service == project.spec.guard_is_service
+
+
+def _has_outdated_copy(guard: GuardProcess) -> bool:
+    with suppress(PermissionError):  # It is in the home of the guard's user.
+        return guard.copy is not None and not own_copy.is_up_to_date(guard.copy)
+    return False
 
 
 def stop(project: Project) -> GuardProcess | None:
@@ -296,7 +301,10 @@ def stop(project: Project) -> GuardProcess | None:
 
 
 def _end_process(pid: int, process: str | None, log_file: Path) -> None:
-    """Signal a guard, and wait for its end. A guard of 0.5.0 or older can hang if two signals arrive together."""
+    """Signal a guard, and wait for its end.
+
+    A guard that is starting may ignore the first signal, and one of 0.5.0 can hang if both arrive together.
+    """
     await_end = partial(
         wait_until,
         partial(pids.has_exited, pid, process),
@@ -346,23 +354,7 @@ def inherited_environment() -> dict[str, str]:
 
 
 def _digest(project: Project) -> str:
-    if project.spec.guard_is_service:  # its copy of the code has other times
-        code = package.digest()
-    else:
-        code = repr((_code_fingerprint(), inherited_environment().get("HAOP_PG_BINDIR", "")))
-    parts = [code.encode(), *((project.source / name).read_bytes() for name in (CONFIG, ENV))]
+    bindir = "" if project.spec.guard_is_service else inherited_environment().get("HAOP_PG_BINDIR", "")
+    code = package.digest() + bindir
+    parts = [os.fsencode(code), *((project.source / name).read_bytes() for name in (CONFIG, ENV))]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
-
-
-def _modified() -> int:
-    return max(modified for _, _, modified in _code_fingerprint())
-
-
-@cache
-def _code_fingerprint() -> tuple[tuple[str, int, int], ...]:
-    """Return a fingerprint of the installed haop.
-
-    A guard that outlives an upgrade may miss modules when it needs them.
-    """
-    files = [(path.name, path.stat()) for path in sorted(_PACKAGE.rglob("*.py"))]
-    return tuple((name, found.st_size, found.st_mtime_ns) for name, found in files)

@@ -30,7 +30,6 @@ _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_boote
 _SYSTEM_UNITS, _USER_UNITS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
 _SYSTEM_TARGET, _USER_TARGET = "multi-user.target", "default.target"
 _LINGERING = Path("/var/lib/systemd/linger")  # has a file for each user whose units run without a session
-_START_SECONDS = 30.0
 
 
 def text(project: Project) -> str:
@@ -146,7 +145,7 @@ def install(project: Project) -> GuardProcess:
             sync_folder(folder)
         return wait_until(
             lambda: _running_guard(project),
-            deadline=_START_SECONDS,
+            deadline=process.START_SECONDS,
             waiting_for="the guard to start",
             hint=f"systemctl {'' if _is_system_unit() else '--user '}status {unit.name}",
         )

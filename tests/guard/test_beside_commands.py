@@ -113,8 +113,8 @@ def test_standby_that_a_command_restarts_is_neither_promoted_nor_started(shop, s
         resume(command)
 
 
-def test_guard_of_an_earlier_release_is_held_in_place_of_a_claim(shop, monkeypatch):
-    monkeypatch.setattr(claims, "HONOURED", "a key that this guard has not written")
+def test_guard_is_held_in_place_of_a_claim_that_was_not_stored(shop, monkeypatch):
+    monkeypatch.setattr(claims, "claimed_services", lambda _: frozenset())  # as on a full disk
     with claims.claim(shop.project, ["db2"], cloning=True):
         assert guard_hold.holding_command(shop.project) is None
         with claims.claim(shop.project, ["db2"]):

@@ -4,7 +4,9 @@ import json
 import os
 import threading
 from contextlib import contextmanager
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
+from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 
 import psutil
@@ -15,6 +17,7 @@ from haop.clients.postgres.binaries import installation
 from haop.core.operations import status
 from haop.guard import process
 from haop.guard.feature import FEATURE
+from haop.system import package
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet
@@ -139,19 +142,17 @@ def test_status_reports_guard_of_early_release(shared, haop):
 
 @pytest.mark.quick
 @pytest.mark.parametrize(
-    ("version", "elsewhere", "modified", "older"),
+    ("version", "changes", "older"),
     [
-        ("", False, 0, True),
-        ("0.0.9", True, 2**63, True),
-        ("10.0.0", False, 0, False),
-        (haop.__version__, False, 0, True),
-        (haop.__version__, False, 2**63, False),
-        (haop.__version__, True, 0, False),
+        ("", {}, True),
+        ("0.0.9", {}, True),
+        ("10.0.0", {"code": "other"}, False),
+        (haop.__version__, {}, False),
+        (haop.__version__, {"code": "other"}, True),
+        (haop.__version__, {"code": "other", "is_service": True}, False),
+        (haop.__version__, {"copy": Path("/deleted")}, True),
     ],
 )
-def test_outdated_guard_code_is_detected(version, elsewhere, modified, older):
-    package = "/elsewhere/haop" if elsewhere else haop.__path__[0]
-    guard = process.GuardProcess(
-        pid=1, process=None, since="", runs_with="", version=version, package=package, modified=modified
-    )
-    assert process.runs_older_code(guard) is older
+def test_outdated_guard_code_is_detected(version, changes, older):
+    guard = process.GuardProcess(pid=1, process=None, since="", runs_with="", version=version, code=package.digest())
+    assert process.runs_older_code(replace(guard, **changes)) is older

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from haop.cli import guard_process
+from haop.cli import guard_watch
 from haop.guard import process
 from haop.system import pids
 
@@ -23,7 +23,7 @@ print(signal.SIGTERM in signal.sigpending())
 
 @pytest.mark.timeout(10, method="thread")
 def test_signal_that_arrives_while_the_event_is_locked_still_sets_it():
-    with guard_process._until_signal() as (stop, received):
+    with guard_watch._until_signal() as (stop, received):
         with stop._cond:  # as within `Event.set` for an earlier signal
             signal.raise_signal(signal.SIGTERM)
         assert (stop.wait(5), received) == (True, {signal.SIGTERM})

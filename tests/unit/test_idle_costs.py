@@ -34,7 +34,7 @@ def test_guard_samples_certificates_without_large_libraries():
     program = """
 import sys
 from unittest.mock import MagicMock
-import haop.cli.guard_process, haop.core.runtimes.compose.runtime
+import haop.cli.guard_process, haop.cli.guard_watch, haop.core.runtimes.compose.runtime
 from haop.core.cluster import certificate_expiry
 certificate_expiry.examine(MagicMock())
 print(sorted(sys.modules.keys() & {"cryptography", "jinja2", "rich", "typer"}))

@@ -55,10 +55,15 @@ def run(ctx: typer.Context) -> None:
     Examples:
       haop guard run
     """
-    from haop.cli.guard_process import watch
+    from haop.cli.guard_watch import watch
     from haop.core.project import load_for_guard
+    from haop.guard import own_copy, process
 
-    watch(load_for_guard(enter_project(ctx)))
+    project = load_for_guard(enter_project(ctx))
+    process.require_guard(project)
+    if not process.running_guard(project):  # Otherwise `watch` refuses.
+        own_copy.restart_in_copy(("-P", "-m", "haop", "-C", str(project.root), "guard", "run"))
+    watch(project)
 
 
 @app.command()
@@ -130,10 +135,7 @@ def resume(ctx: typer.Context) -> None:
     in_copied_folder="runs",
     traits=("steers guard",),
 )
-def stop(
-    ctx: typer.Context,
-    yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,  # noqa: ARG001 - older scripts pass it
-) -> None:
+def stop(ctx: typer.Context) -> None:
     """Stop automatic failover until the next `haop up`. Does not ask.
 
     \b

@@ -9,8 +9,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from haop.core.project import Project, guard_hold, locks
 from haop.core.state.records.failover import CLAIM
 
-HONOURED = "claims"  # in the record of a guard's lock; guards of earlier releases know only the hold
-
 
 @contextmanager
 def claim(project: Project, names: Collection[str], *, cloning: bool = False) -> Iterator[None]:
@@ -28,7 +26,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
             for name in names:
                 with suppress(OSError):  # a full disk
                     held.enter_context(locks.locked(project.records.parent, CLAIM.named(name).path(project), {}))
-            if cloning or _guard_honours_claims(project, names):
+            if cloning or claimed_services(project).issuperset(names):
                 guard_hold.await_action(project)
             else:
                 held.enter_context(guard_hold.hold(project))
@@ -50,8 +48,3 @@ def may_stop(project: Project, name: str) -> bool:
     if not (locks.COMMAND.command(project) and guard_hold.will_act(project)):
         return True
     return bool(guard_hold.ACTING.command(project)) or name in claimed_services(project)
-
-
-def _guard_honours_claims(project: Project, names: Collection[str]) -> bool:
-    guard = locks.holder(guard_hold.lock_file(project))
-    return (guard is None or HONOURED in guard) and claimed_services(project).issuperset(names)
