@@ -26,6 +26,6 @@ The containers get the whole package (`haop.system.package`), but their image ha
 programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `wal_saver`,
 `commit_settings`, `maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
-Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
+`haop up` replaces the containers of an older release one by one, while the others keep running. So these stay the same:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.
 """

@@ -25,10 +25,7 @@ def patroni_config() -> dict[str, Any]:
 
 def main() -> None:
     """Replace this process by Patroni."""
-    # Below Docker's init SIGTERM ends this process until Patroni has a handler. A handler here would lose a signal that
-    # comes just before `execv`; only a container of an earlier release, which has no init, needs one.
-    if os.getpid() == 1:
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    # SIGTERM gets no handler, which would lose a signal just before `execv`: below Docker's init it ends the process.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a reload must not end a Patroni that is starting
     # The image may set libpq's variables for its own clients; its PGPASSWORD would break the replication.
     for name in [*filter(_OF_CLIENTS.fullmatch, os.environ)]:

@@ -9,9 +9,6 @@ from typing import Self
 from haop.core.project import Event
 from haop.model.finding import Finding, Severity
 
-# Left out of the JSON while they are empty: the container of an earlier release refuses a key that it does not know.
-_OPTIONAL = {"application", "application_hosts", "unverified", "failover_loss", "reported_loss"}
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Observation:
@@ -35,8 +32,7 @@ class Observation:
     def to_json(self) -> str:
         events = [{**asdict(replace(event, phases=None)), "at": event.at.isoformat()} for event in self.events]
         observed = replace(self, events=(), unverified=(), failover_loss=None, reported_loss=None)
-        values = {**asdict(observed), "events": events}
-        return json.dumps({key: value for key, value in values.items() if value or key not in _OPTIONAL})
+        return json.dumps({**asdict(observed), "events": events})
 
     @classmethod
     def from_json(cls, text: str | bytes) -> Self:
@@ -49,6 +45,6 @@ class Observation:
             values = json.loads(text)
             findings = (Finding(**{**each, "severity": Severity(each["severity"])}) for each in values["findings"])
             events = (Event(**{**each, "at": datetime.fromisoformat(each["at"])}) for each in values["events"])
-            return cls(**{**values, "findings": tuple(findings), "events": tuple(events)})
+            return cls(**{**values, "findings": tuple(findings), "events": tuple(events), "unverified": ()})
         except (KeyError, TypeError) as error:
             raise ValueError("its answer is that of another version of haop") from error

@@ -58,10 +58,8 @@ def _seal(body: bytes) -> bytes:
 
 
 def _files() -> Iterator[tuple[str, bytes]]:
-    """Yield the files by their paths in a wheel; a checkout has three of its folders beside the package."""
+    """Yield the files by their paths in a wheel; a checkout has two of its folders beside the package."""
     roots = [("haop", PACKAGE), *((f"haop/{name}", shipped(name)) for name in ("templates", "compose"))]
-    if shipped("templates").parent != PACKAGE:
-        roots.append(("haop", PACKAGE.parent / "compatibility"))
     paths = {name: path for top, root in roots for name, path in _below(str(root), top)}
     for name, path in sorted(paths.items()):
         with io.FileIO(path) as file:

@@ -2,7 +2,7 @@
 
 serve() {
     set -- "$(command -v haproxy || echo /usr/sbin/haproxy)"
-    # In the image, or in the volume: see the Dockerfile. The container of an earlier release may have neither.
+    # In the image, or in the volume: see the Dockerfile.
     # The endpoint for reads prefers the adopted service's copy: two processes of one file share its memory.
     for own in /opt/haproxy /adopted/.haproxy "${0%/*}/.haproxy"; do
         if [ "$in_container" ] && [ -d "$own" ]; then set -- "$own/haproxy" --library-path "$own/lib" "$own/program"; fi

@@ -9,9 +9,6 @@ local rounds = 0 -- of questions
 local written_at = 0 -- when a primary's WAL was last seen to grow
 local listed -- the nodes of haop.toml, as endpoint.sh knows them
 
--- The script of an earlier release restarts a killed HAProxy with this file, and has no pipes: let it end.
-assert(io.open(FOLDER .. PREFIX .. "nodes.pipe", "r+")):close()
-
 local function note_report(node, line)
     local was = node.role
     updated_at = nil -- a client that polls must not be admitted by a decision from before this report

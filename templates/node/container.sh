@@ -1,8 +1,5 @@
 # --- In a container: signals, secrets, the switch from root to the user postgres, and the lock on the volume.
 
-# In a container of an earlier release this shell is process 1, which ignores signals without a trap.
-trap 'exit 143' INT TERM
-
 # Copies the secrets for the server. Each file is replaced atomically, because the server may be running. The folder
 # belongs to root: in a folder of its own, the server's user could create links that root would follow.
 copy_secrets() {

@@ -114,8 +114,7 @@ remove_standby() {
 # Several loops may run this concurrently, so each checks the result again.
 route_reads() {
     while place=$(cat "$state"/standby-* "$state"/primary-* 2>/dev/null | head -n 1) && [ "$place" ]; do
-        names=$(cat "$HAOP_SECRETS/databases" 2>/dev/null) || names=  # missing in a container of an earlier release
-        routes=$(printf '%s\n' "${names:-$HAOP_DATABASE}" | sed "s/.*/&_read = $place dbname=&$lookup/")
+        routes=$(sed "s/.*/&_read = $place dbname=&$lookup/" "$HAOP_SECRETS/databases")
         if [ "$routes" = "$(cat "$state/reads")" ]; then return; fi
         new=$(mktemp "$state/new.XXXXXX") || return 1
         if ! echo "$routes" >"$new" || ! mv "$new" "$state/reads"; then

@@ -52,7 +52,7 @@ def test_wheel_contains_templates_and_compose(wheel: Path) -> None:
                 name = str(path.relative_to(CHECKOUT))
                 assert (name if kept == "haop" else f"haop/{name}") in inside
     in_containers = zipfile.ZipFile(io.BytesIO(package.archive())).namelist()
-    assert {"haop/follow/link.py", "haop/project/certificates.py"} <= {*in_containers} <= inside
+    assert {"haop/steps/follow/link.py", "haop/templates/follow/link.sh.j2"} <= {*in_containers} <= inside
     assert not [name for name in inside if name.startswith(("tests/", "templates/", "compose/", "benchmarks/"))]
 
 

@@ -73,9 +73,8 @@ class Account(Shell):
     def install(self, source=checkout.ROOT):
         """Install the haop of that source tree, in place of any other."""
         shutil.rmtree(self.file(self.home / "haop"), ignore_errors=True)
-        for name in ("haop", "templates", "compose", "compatibility"):
-            if (source / name).exists():  # 0.5.0 lacks the last one
-                self.put(source / name, self.home / "haop" / name)
+        for name in ("haop", "templates", "compose"):
+            self.put(source / name, self.home / "haop" / name)
 
     def _create_environment(self):
         """It shares the libraries of the tests. Their Python may be in root's home, so the system's can stand in."""

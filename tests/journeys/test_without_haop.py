@@ -70,7 +70,7 @@ class Owner(Shell):
     cluster_id = ""
 
     def install_haop(self):
-        for name in ("haop", "templates", "compose", "compatibility"):
+        for name in ("haop", "templates", "compose"):
             shutil.copytree(ROOT / name, self.folder / "installed" / name)
 
     def haop(self, *words):

@@ -89,7 +89,7 @@ class Site:
 @pytest.fixture(scope="module")
 def site():
     with Receiver().running() as receiver, support.folder() as folder, support.folder() as code:
-        for name in ("templates", "compose", "compatibility"):
+        for name in ("templates", "compose"):
             (code / name).symlink_to(ROOT / name)
         options = {
             "postgres": require(15),  # with TLS

@@ -88,22 +88,6 @@ def move_to_applied_copy(project: Path) -> None:
     assert [source for source in sources if Path(source).is_relative_to(project)] == []
 
 
-def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
-    """Containers without an applied copy depend on the project's folder."""
-    old.run(project, "guard", "stop", "--yes")
-    kept = (state := project / ".haop").rename(project.with_name("kept"))
-    try:
-        status = CURRENT.json(project, "status", code=4)  # without the CA, haop reaches no node
-        assert "folder-lost" in {each["code"] for each in status["findings"]}
-        assert f"their files in {state} are gone" in CURRENT.run(project, "up", code=2).err
-        assert "has no certificate authority, but " in CURRENT.run(project, "render", code=2).err
-        assert not (state / "tls").exists()
-    finally:
-        shutil.rmtree(state, ignore_errors=True)
-        kept.rename(state)
-    old.run(project, "up", "--yes", code=baseline_exit_code(project))
-
-
 @pytest.mark.parametrize(
     ("runtime", "commit"),
     [
@@ -152,8 +136,6 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
             old.run(project, "backup")  # It is incremental.
             restored = CURRENT.run(project, "restore", "--table", "ledger", "--latest")
             assert " has 20 rows" in restored.out
-        if (runtime, commit) == ("compose", THIRD):
-            assert_lost_folder_is_reported(old, project)
         if runtime == "compose" and commit in {FIRST, THIRD}:
             move_to_applied_copy(project)
         if commit == FIRST:

@@ -192,7 +192,7 @@ def _ask(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:
     if not (cluster.project.spec.application.service or endpoint.place):
         return _Answer() if is_served else _Answer(problem(endpoint))
     if not is_served:
-        return _check(endpoint, "settings")  # the script of an earlier release prints none, and is outdated
+        return _check(endpoint, "settings")
     with suppress(HaopError):  # only for a note
         return _Answer(settings=endpoint.run("settings").split())
     return _Answer()

@@ -13,7 +13,6 @@ from haop.errors import HaopError
 from haop.model.service import State
 
 _LOG = logging.getLogger(__name__)
-_FORMER_IMAGE = "haproxy:"  # over hosts, an earlier release's endpoint has no script until `haop up` replaces it
 
 T = TypeVar("T")
 
@@ -33,7 +32,8 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
     names = [*to_primary(spec)]
     if for_reads and ReplicaEndpoint.name in spec.sidecars:
         names.append(ReplicaEndpoint.name)
-    found = [Running(name, partial(_run_script, cluster, name)) for name in names if _takes_commands(cluster, name)]
+    running = (name for name in names if cluster.runtime.state(name).state is State.RUNNING)
+    found = [Running(name, partial(_run_script, cluster, name)) for name in running]
     if endpoint := spec.application.hosts_endpoint:
         scripts = cluster.runtime.adopted_endpoints.scripts(cluster.sidecar(endpoint.name))
         found += [Running(endpoint.name, run, machine) for machine, run in scripts.items()]
@@ -89,11 +89,6 @@ def tell(cluster: Cluster, *arguments: str, for_reads: bool = False) -> None:
         on_each(find(cluster, for_reads=for_reads), run)
     except HaopError as error:
         _LOG.debug("%s: %s", arguments[0], error.message)
-
-
-def _takes_commands(cluster: Cluster, name: str) -> bool:
-    found = cluster.runtime.state(name)
-    return found.state is State.RUNNING and not (found.image or "").startswith(_FORMER_IMAGE)
 
 
 def _run_script(cluster: Cluster, name: str, *arguments: str) -> str:

@@ -290,13 +290,11 @@ def _problem(cluster: Cluster, pooler: Pooler) -> str | None:
 def _problem_on_host(cluster: Cluster, name: str) -> str | None:
     """Check in the pooler's container that it leads to the primary; return the problem, or None.
 
-    Each pooler listens only on its own host. The script of an earlier release cannot be asked.
+    Each pooler listens only on its own host.
     """
     try:
         return _TO_STANDBY if cluster.runtime.run_script(cluster.sidecar(name), "check").strip() == "on" else None
     except HaopError as error:
-        if "unknown command: check" in error.output:
-            return None
         return one_line(error.reason.rpartition("failed: ")[2])  # without the preamble of psql
 
 

@@ -91,6 +91,6 @@ def _readiness_lines(found: Readiness) -> Iterator[str]:
         yield f"warning: haop cannot copy these mounts: {one_line(', '.join(found.uncopied))}"
         yield "  hint: if their files are needed, use a named volume or a folder; else add them to exclude in [follow]"
     if not found.are_images_compared:
-        yield "not checked: whether the source runs the same images; install this version there, then: haop up"
+        yield "not checked: whether the source runs the same images, because it has not reported them"
     if not found.copies_files:
         yield "haop does not copy the application's files; to change that: haop follow --files"

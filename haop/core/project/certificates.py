@@ -2,9 +2,6 @@
 
 They pass OpenSSL's strict verification (`-x509_strict`), which Python 3.13 uses by default. Certificates of older haop
 versions do not pass it. They are signed again with the same keys, so a client that trusts the old ones trusts the new.
-
-`authority`, `issue` and `issue_client` keep their names: a guard process of an earlier release imports this module only
-at its first rejoin, which may come after pip has replaced the files.
 """
 
 import ipaddress

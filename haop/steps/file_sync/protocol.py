@@ -36,13 +36,11 @@ class InheritedFiles:
     until: float  # by the other machine's clock
     edited: tuple[str, ...]  # of these it had its own version
     hidden: Mapping[str, tuple[str, ...]]  # as in `FileSyncStatus`
-    edited_count: int | None = None  # None: 0.4.0 sends only the names that `haop status` shows
+    edited_count: int
 
     @property
     def has_all_edits(self) -> bool:
         """Whether `edited` is known to name every file that was edited on the former follower."""
-        if self.edited_count is None:
-            return len(self.edited) < sync_status.SHOWN_EDITS
         return len(self.edited) == self.edited_count
 
     @classmethod

@@ -1,4 +1,4 @@
-"""The service `link`: `python -m haop.follow.link`, which is in `compatibility/`.
+"""The service `link`: templates/follow/link.sh.j2 calls `main`.
 
 It has three ports. The published one takes requests of the other machine, and passes its node's sessions to the
 primary. On a follower the second one takes these sessions. The third one tells a node in which role it may start.

@@ -54,7 +54,7 @@ class PromotionPlan:
         False  # the other machine does not answer, so only the operator can know that it is off
     )
     term: int = 0  # as it was when the plan was made
-    services: tuple[str, ...] | None = None  # of the application, that ran; None: unknown, as with a source of 0.3.0
+    services: tuple[str, ...] | None = None  # of the application, that ran; None: the source could not list them
     last_commit: float | None = None  # here, if the source is silent; one that answers may still send later ones
     starts_application: bool = False
     next_term: int = 0  # in which it starts

@@ -171,7 +171,7 @@ def test_files_only_on_the_returning_machine_are_kept(pair):
     write(old, {"deleted": "shared", "changed": "shared"})
     write(pair.follower, {".env": "first"})
     hidden = {each.name: each.hidden for each in mounted(pair.source, ())}
-    inherited = InheritedFiles(term=0, until=time.time(), edited=("./.env",), hidden=hidden)
+    inherited = InheritedFiles(term=0, until=time.time(), edited=("./.env",), edited_count=1, hidden=hidden)
     time.sleep(0.05)  # the kernel's times of files are coarse
     write(old, {"last upload": "only here", "index": "only here"})
     write(new, {"changed": "later", "index": "shared"}, age=60)

@@ -30,7 +30,7 @@ from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
 
-LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop", folder="/my shop"))
+LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop", funlisted="/my shop"))
 
 
 def container(name, *needs, **fields):
@@ -194,11 +194,11 @@ def test_consent_counts_only_for_its_own_promotion(project):
     assert (resumed.starts_application, resumed.services) == (True, ("web",))
 
 
-def test_source_of_an_earlier_release_is_not_asked_to_stop(project):
+def test_source_that_cannot_list_its_services_is_not_asked_to_stop(project):
     assert planned(project, PromotionKind.PLANNED, ("web",), start=True).stops_application
-    older = planned(project, PromotionKind.PLANNED, start=True)
-    assert (older.stops_application, "stop it there yourself" in older.lines[1]) == (False, True)
-    assert "has not reported its images" in older.lines[0]
+    unlisted = planned(project, PromotionKind.PLANNED, start=True)
+    assert (unlisted.stops_application, "stop it there yourself" in unlisted.lines[1]) == (False, True)
+    assert "has not reported its images" in unlisted.lines[0]
 
 
 def test_only_a_job_may_have_ended():

@@ -1,9 +1,7 @@
 """Rejoin and rebuild through Patroni. Each waits for the effect, not for Patroni's reply."""
 
-import json
 from datetime import datetime
 from functools import cached_property
-from pathlib import PurePosixPath
 
 from haop.core.engines.base import REJOIN_SECONDS, EventCallback, Rejoining
 from haop.core.engines.patroni.control import PatroniNodes
@@ -13,8 +11,6 @@ from haop.model.service import State
 from haop.model.status import Reachable
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
-
-_SETTINGS = PurePosixPath("/etc/haop/patroni.yml")
 
 
 class Rejoin:
@@ -61,10 +57,7 @@ class Rebuild:
         _require_standby(self._nodes, self._node)
         if self._nodes.runtime.state(self._node).state is not State.RUNNING:
             raise Refused(f"{self._node} is not running", hint=only_up("start it"))
-        settings = self._nodes.hosts.containers(self._node).files.read(self._node, _SETTINGS) or b"{}"
-        has_hook = "create_replica_methods" in json.loads(settings).get("postgresql", {})  # else of an earlier release
-        kept = "is kept" if has_hook else "is lost, unless you run haop up first"
-        return f"delete the data of {self._node}, then clone the primary; WAL that only {self._node} has {kept}"
+        return f"delete the data of {self._node}, then clone the primary; WAL that only {self._node} has is kept"
 
     def run(self, progress: Progress, note: EventCallback) -> str:
         """Request the reinitialisation, and wait until the node streams."""

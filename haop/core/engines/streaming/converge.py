@@ -217,7 +217,7 @@ class _Converging:
             yield
         except BaseException:
             for name in clones:
-                if not self.members.may_be_primary(name):  # the guard of an earlier release may have promoted it
+                if not self.members.may_be_primary(name):  # On a full disk the guard has learned of no claim.
                     self.runtime.stop(name)
             raise
 

@@ -46,7 +46,11 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
     """
     state_file.make_folder(SECRETS_FOLDER.path(project.dot_haop), mode=0o700)
     for service in services.values():
-        _write_secrets(SERVICE_SECRETS.named(service.name).path(project), service)
+        folder = SERVICE_SECRETS.named(service.name).path(project)
+        files = {str(name): text.encode() for name, text in service.secrets.items()}
+        if service.runs_haop:
+            files[package.ARCHIVE] = _code(project, folder / package.ARCHIVE)
+        _write_secrets(folder, files)
         if project.placement.no_home:  # else apply.sh creates it
             for entry in (each for each in declarations.entries() if each.name in service.folders):
                 entry.path(project.dot_haop).mkdir(exist_ok=True)
@@ -92,7 +96,6 @@ def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
     for name in spec.application.sidecars:
         scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
         folders[_ENDPOINT_VOLUME] = scripts | {f"{PRIVATE}/{path}": each for path, each in secrets[name].items()}
-        folders |= {"home/guest-scripts": scripts, "home/guest-secrets": secrets[name]}  # see apply.sh
     return folders
 
 
@@ -133,11 +136,19 @@ def _metadata_digest(folder: Path) -> str:
     return applied.digest(files)
 
 
-def _write_secrets(folder: Path, service: Service) -> None:
-    """Write one file per secret. Containers of earlier releases mount these files, so they are changed in place."""
-    files = {str(name): text.encode() for name, text in service.secrets.items()}
-    if service.runs_haop:
-        files[package.ARCHIVE] = package.archive_for(folder / package.ARCHIVE)
+def _code(project: Project, archive: Path) -> bytes:
+    """Return the zip file with haop's code for a service that has the file `archive` so far.
+
+    The service's script in `stack/` starts that code, so the code changes only after this haop has rendered `stack/`
+    and staged the configuration.
+    """
+    if archive.exists() and applied.read_staged(project).get(applied.PACKAGE) != package.digest().encode():
+        return archive.read_bytes()
+    return package.archive_for(archive)
+
+
+def _write_secrets(folder: Path, files: Files) -> None:
+    """Write one file per secret, and remove the other files of the folder."""
     if files:
         folder.mkdir(mode=0o700, exist_ok=True)
     for name, content in files.items():

@@ -5,7 +5,6 @@ that a node needs are in volumes, so that it also starts without haop, and witho
 """
 
 import math
-import os
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
@@ -37,7 +36,6 @@ from haop.core.runtimes.compose.data import ContainerData
 from haop.core.runtimes.compose.stack import CLUSTER, Stack
 from haop.core.runtimes.names import is_node
 from haop.core.state.records.failover import PAUSE_STOPPED
-from haop.core.state.records.runtimes import SERVICE_SECRETS
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
@@ -66,7 +64,6 @@ _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
 # A prune may remove the name that haop has given to a user's image. Temporary containers need it, and cannot pull it.
 _SECOND_NAMES = ("haop-adopted-", "haop-follower:", IMAGE_PREFIX)
-_OWN_MOUNTS = ("/etc/haop", "/run/secrets")  # in containers of earlier releases they are bind mounts
 _GRACE_SECONDS = 10  # Docker's default
 _EVENT_SECONDS = 1.0  # until Docker has reported a request
 _EMPTY_SECONDS = 10.0
@@ -343,7 +340,6 @@ class ComposeRuntime(Runtime):
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Run a service's script in a temporary container with the node's volumes and secrets; yield its output."""
-        is_applied = self.stack.containers.volume_exists(bundle.STACK_VOLUME)  # not by an earlier release
         return scripts.run_isolated(
             self.stack.containers,
             service,
@@ -351,14 +347,12 @@ class ComposeRuntime(Runtime):
             report,
             data=self.stack.data,
             node=node,
-            folders={self._volume(bundle.STACK_VOLUME) if is_applied else str(self.stack.project.stack): "/etc/haop"},
+            folders={self._volume(bundle.STACK_VOLUME): "/etc/haop"},
             platform=self._spec.compose.platform,
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
         """Run a job on a node's volume in a temporary container of the nodes' image, and yield its output."""
-        secrets, files = self._volume(bundle.secrets_volume(node)), SERVICE_SECRETS.named(node).path(self.stack.project)
-        is_applied = self.stack.containers.volume_exists(bundle.secrets_volume(node))  # not by an earlier release
         return scripts.run_job(
             self.stack.containers,
             self._spec,
@@ -366,9 +360,7 @@ class ComposeRuntime(Runtime):
             job,
             report,
             network=self._network_names[1],
-            secrets={secrets: "/run/secrets"}
-            if is_applied
-            else {str(files / name): f"/run/secrets/{name}" for name in ("passfile", "superuser_password", "ca.crt")},
+            secrets={self._volume(bundle.secrets_volume(node)): "/run/secrets"},
             shared=self._volume("cluster"),
         )
 
@@ -439,13 +431,13 @@ class ComposeRuntime(Runtime):
             has_volume = self.stack.containers.volume_exists(name)
             return ServiceState(State.STOPPED if has_volume else State.ABSENT)
         state, image = found["State"], self._image(found)
-        origin, lost = _origin(found)
+        origin = preflight.project_folder_of(found)
         marker = self.stack.fence.read_marker(name) if is_node(self._spec, name) else ""
         intruder = self.stack.fence.intruder(name, marker) if marker else None
         # Also while its script runs and searches for a primary.
         fenced = bool(marker) and fence_marker.blocks_primary(marker)
         if state["Paused"]:
-            return ServiceState(State.PAUSED, fenced, image=image, origin=origin, files_missing=lost, intruder=intruder)
+            return ServiceState(State.PAUSED, fenced, image=image, origin=origin, intruder=intruder)
         if state["Running"] and not state["Restarting"]:
             problem, remark = self._problem(name, found)
             return ServiceState(
@@ -454,8 +446,7 @@ class ComposeRuntime(Runtime):
                 remark,
                 image,
                 origin,
-                lost,
-                intruder,
+                intruder=intruder,
                 problem=problem,
                 needs_rebuild=marker == fence_marker.STRANDED,  # Docker keeps restarting it
                 put_back=marker == fence_marker.PUT_BACK,
@@ -536,9 +527,7 @@ class ComposeRuntime(Runtime):
     def _lost_mounts(self, found: Mapping[str, Any], error: str) -> dict[str, str]:
         """Return the sources of the owner's mounts that a node's failed start names, by their targets."""
         named = mounts.named_in(error, mounts.binds(found))
-        return {
-            at: each for at, each in named.items() if at != self._spec.layout.mount and not at.startswith(_OWN_MOUNTS)
-        }
+        return {at: source for at, source in named.items() if at != self._spec.layout.mount}
 
     def _start_despite_taken_port(self, service: Service) -> None:
         """Start a container. In an adopted cluster, a node gives way to whatever else needs its port."""
@@ -739,15 +728,6 @@ class ComposeRuntime(Runtime):
             with tolerated(f"the image {name} has lost its name"):  # a full disk must not prevent a failover
                 images.recover(self.stack.containers, name, found["Image"])
         return f"{name.partition('@')[0]}@{self.stack.containers.digest(found['Image'])}"
-
-
-def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
-    """Return a container's project folder, and whether secret files that it mounts from there are missing.
-
-    Only containers of an earlier release mount such files.
-    """
-    secrets = [Path(mount["Source"]) for mount in found["Mounts"] if mount["Destination"].startswith("/run/secrets/")]
-    return preflight.project_folder_of(found), not all(os.path.exists(path) for path in secrets)  # noqa: PTH110 - it never raises
 
 
 def _psql_argv(

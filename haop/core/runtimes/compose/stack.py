@@ -310,12 +310,9 @@ class ContainerCreator:
         return False
 
     def has_newer_secrets(self, name: str, found: Mapping[str, Any]) -> bool:
-        """Return whether a container's secrets have changed since it started.
-
-        For a container of an earlier release that is unknown, so any mounted secret counts as changed.
-        """
+        """Return whether a container's secrets have changed since it started."""
         if not any(mount["Destination"] == str(_SECRETS) for mount in found["Mounts"]):
-            return any(PurePosixPath(mount["Destination"]).parent == _SECRETS for mount in found["Mounts"])
+            return False
         changed = self._containers.files.modified(name, _SECRETS / bundle.CHANGED)
         return changed is not None and datetime.fromisoformat(changed) > logs.parse_time(found["State"]["StartedAt"])
 

@@ -21,7 +21,7 @@ from haop.core.runtimes.hosts import deployment, docker_resources, faults, init_
 from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.core.runtimes.hosts.deployment import Orphan, OrphanFinder
 from haop.core.runtimes.hosts.stack import HostStack, on_each
-from haop.core.runtimes.names import is_node, service_of
+from haop.core.runtimes.names import service_of
 from haop.core.state.records.runtimes import DeployedHosts, SharedFiles
 from haop.errors import CommandFailed, ConnectionFailed, Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
@@ -367,14 +367,13 @@ class HostsRuntime(Runtime):
         containers.start(service.name)
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """Send the stop signal, and wait. A node without an init process, of an earlier release, gets it repeatedly."""
+        """Send the stop signal, and wait."""
         containers = self._stack(name).containers
         if (found := containers.inspect(service_of(name))) and found["State"]["Running"]:
             self.resume(name)
             seconds = min(seconds, found["Config"].get("StopTimeout") or _GRACE_SECONDS)
             work = partial(self.work, name) if any(node.name == name for node in self._spec.nodes) else None
-            may_ignore = is_node(self._spec, name) and not found["HostConfig"].get("Init")
-            containers.stop(service_of(name), seconds, repeat_signal=may_ignore, progress=work)
+            containers.stop(service_of(name), seconds, progress=work)
 
     def kill(self, name: str) -> None:
         """Kill every process of the container with SIGKILL; Docker does not restart it."""

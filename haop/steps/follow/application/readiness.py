@@ -46,7 +46,7 @@ class Readiness:
     copies_files: bool
     problems: tuple[Problem, ...]
     is_password_checked: bool
-    are_images_compared: bool = False  # a source of 0.4.0 does not report them
+    are_images_compared: bool = False  # False until the source has reported its images
     uncopied: tuple[str, ...] = ()  # mounts that haop cannot copy
 
     @property
