@@ -40,7 +40,7 @@ def test_writes_leave_a_fenced_node_and_go_to_an_older_timeline_only_once_it_is_
 
     def routes_after(commands):
         quiet = "reload() { :; }; resume() { :; }; log_line() { :; }; "
-        call(POOLER, quiet + commands, state=tmp_path, HAOP_SECRETS=tmp_path, lookup="")
+        call(POOLER, quiet + commands, state=tmp_path, HAOP_DATABASE="shop", HAOP_SECRETS=tmp_path, lookup="")
         return [(tmp_path / name).read_text().split()[2].removeprefix("host=") for name in ("writes", "reads")]
 
     (tmp_path / "reads").touch()
