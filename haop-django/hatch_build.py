@@ -5,7 +5,10 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-PARTS = ("__init__.py", "py.typed", "errors.py", "model", "django")
+PARTS = (
+    "__init__.py", "py.typed", "errors.py", "model", "django",
+    "migration/__init__.py", "migration/readers/__init__.py", "migration/readers/configuration.py",
+)  # fmt: skip
 
 
 class KitFiles(BuildHookInterface):

@@ -34,6 +34,7 @@ FEATURES = [
     "haop.upgrade",
     "haop.restore.access",  # before the adoption, which takes note of the passwords that this has set
     "haop.steps.adoption",
+    "haop.migration",  # after the adoption, which finds the application in a renamed folder
     "haop.steps.drift",
     "haop.application",
     "haop.steps.file_sync",
@@ -50,6 +51,7 @@ OF_ANY_SERVER = (
     "haop.backup",
     "haop.monitoring",
     "haop.restore.access",
+    "haop.migration",
     "haop.application",
     "haop.backup.files",
     "haop.restore.machine",

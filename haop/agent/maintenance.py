@@ -1,8 +1,7 @@
 """The database of haop's own sessions. In any other, a session would prevent its drop, rename and use as a template.
 
-Data of an earlier release lack it until `haop up` has run on them; until then the sessions use the database postgres.
-`maintenance_psql` in templates/common/lib.sh does the same for the scripts. An endpoint, a pooler or a Patroni of such
-a release keeps its former database until it is restarted.
+A new, adopted or restored server may lack it until `haop up` has created it; until then the sessions use the database
+postgres. `maintenance_psql` in templates/common/lib.sh does the same for the scripts.
 
 It has only the grants for pg_rewind, the endpoint and the pooler, and the pooler's function. It is marked as a
 template, which PostgreSQL refuses to drop, and its grants keep haop's roles from being dropped.

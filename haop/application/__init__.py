@@ -15,7 +15,7 @@ Any Compose project, whether its database is adopted or not:
 The override, with which its database's service leads to a cluster:
 
 - `override` describes it, `override_record` and `adoption_record` store it, and `override_file` reads and writes it.
-- `override_text` edits its text, with `markers`, `legacy_override` and the modules `yaml_*`.
+- `override_text` edits its text, with `markers` and the modules `yaml_*`.
 - `override_refresh` and `database_image` fit it to a cluster, and `relocation` to another folder.
 - `without_override` reads the project as the user has written it.
 

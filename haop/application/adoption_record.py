@@ -1,7 +1,5 @@
 """`adopt.json`: which service and volume of the application a cluster has taken over, and how far that has come."""
 
-import json
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -10,7 +8,6 @@ from typing import Self
 
 from haop.application.override import Override
 from haop.core.project.identity import folders_of
-from haop.core.state.record import converted
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Refused
 from haop.model.config.sections import image_layout
@@ -86,9 +83,9 @@ class AdoptionRecord:
     undo: tuple[str, ...]  # the shell commands that revert the adoption
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
-    postgres: int | None = None  # the cluster's first version; older releases did not record it
-    image: str = ""  # of the old container, as the user wrote it; older releases did not record it
-    restart_policy: str | None = None  # of the old container; older releases did not record it
+    postgres: int | None = None  # the cluster's first version
+    image: str = ""  # of the old container, as the user wrote it
+    restart_policy: str | None = None  # of the old container
     was_protected: bool = False  # the folder is that of `haop protect`, and outlasts a failure
     is_marked: bool = False  # see `haop.steps.adoption.placeholder_volume`
     prepared: bool = False  # all steps that need the old server are done
@@ -105,7 +102,7 @@ class AdoptionRecord:
     @classmethod
     def parse(cls, text: str | None) -> Self | None:
         """Return the record that another machine has sent as JSON; None without a text."""
-        return converted(json.loads(text), cls) if text else None
+        return ADOPTION.typed(cls).decode(text.encode()) if text else None
 
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write a copy of the record with the given fields changed to `adopt.json`, and return that copy."""
@@ -125,13 +122,8 @@ class AdoptionRecord:
 
     @property
     def restart(self) -> str | None:
-        """The restart policy that the old container had; None if an older release has not recorded it."""
-        if self.dump:
-            return self.dump.restart
-        if self.restart_policy is not None:
-            return self.restart_policy
-        found = re.search(r"--restart=(\S+)", " ".join(self.undo))  # the records of 0.3.0 and older have it only there
-        return found[1] if found else None
+        """The restart policy that the old container had; None if it is unknown."""
+        return self.dump.restart if self.dump else self.restart_policy
 
     def require_named(self, name: str) -> None:
         """Raise `Refused` unless `name` names the adopted container, its volume or its service."""

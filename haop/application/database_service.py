@@ -90,12 +90,9 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
     if not identity.is_peer(project.records, identity.read_cluster_id(project.root)):
         return
     render.write_stack(cluster, progress)
-    if not ADOPTION.exists(project.records):  # 0.3.0 kept it in the project folder and applied configuration
-        if not (content := cluster.runtime.applied_files().get(ADOPTION.in_project)):
-            return
-        ADOPTION.typed(bytes).write(project.records, content)
     if (
-        (adoption := AdoptionRecord.read(project.root))
+        ADOPTION.exists(project.records)  # The record in the folder is the other machine's.
+        and (adoption := AdoptionRecord.read(project.root))
         and adoption.override
         and override_file.is_written(adoption.override)
     ):

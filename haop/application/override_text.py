@@ -9,12 +9,13 @@ from collections.abc import Callable, Sequence
 
 from haop.addons.endpoint import adopted_service
 from haop.addons.endpoint.config import settings_checksum
-from haop.application import legacy_override, yaml_compose
+from haop.application import yaml_compose
 from haop.application.markers import BEGIN, BYTE_ORDER_MARK
 from haop.application.yaml_nodes import YamlError
 from haop.application.yaml_text import KeyPath, YamlText, dumps
 from haop.core.project import CONFIG
 from haop.errors import Refused
+from haop.migration.readers import override as earlier_override
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
 
@@ -58,7 +59,7 @@ def is_for_hosts(text: str) -> bool:
         yaml = YamlText(_missing_parent(text) + text)
         document = _adopted_service(yaml)[0]
     except YamlError:  # a typing error must not let `haop adopt --undo` return to the data from before a move
-        return _UNUSED_NETWORKS in text or legacy_override.has_commented_networks(text)
+        return _UNUSED_NETWORKS in text or earlier_override.has_commented_networks(text)
     return bool(yaml.find((document, "volumes", adopted_service.VOLUME))) and not yaml.find((document, "networks"))
 
 
@@ -78,7 +79,7 @@ def with_folder(text: str, folder: str, service: str) -> str:
 
     def edit(yaml: YamlText, path: KeyPath) -> None:
         escaped = yaml_compose.escape_dollars(folder)
-        if file := legacy_override.extended_file(yaml, path):
+        if file := earlier_override.extended_file(yaml, path):
             yaml.set(file, escaped + named_folder.SERVICE_FILE)
         elif yaml.find((*path, named_folder.KEY)):
             yaml.set((*path, named_folder.KEY), escaped)
@@ -137,7 +138,7 @@ def with_networks(text: str, *, on_default: bool) -> str:
                 yaml.remove(default)  # with settings, such as aliases, the entry is the user's
 
     names = ["default", NETWORK] if on_default else [NETWORK]
-    return _edited(legacy_override.with_commented_networks(text, names), edit)
+    return _edited(earlier_override.with_commented_networks(text, names), edit)
 
 
 def as_further_document(text: str) -> str:
@@ -152,7 +153,7 @@ def for_cluster(text: str, spec: ClusterSpec, image: str | None) -> str:
     """
 
     def edit(yaml: YamlText, service: KeyPath) -> None:
-        legacy_override.convert(yaml, service, entries(spec))
+        earlier_override.convert(yaml, service, entries(spec))
         _set_cluster_network(yaml, service[:1], spec)
         for name, value in _labels(spec).items():
             if name.startswith("io.haop."):
@@ -198,7 +199,7 @@ def _adopted_service(yaml: YamlText) -> KeyPath:
     """Return the path of the adopted service. The user may have added other services and documents."""
     services = [path for document in yaml.children(()) for path in yaml.children((*document, "services"))]
     for path in services:
-        if len(services) == 1 or yaml.find((*path, named_folder.KEY)) or legacy_override.extended_file(yaml, path):
+        if len(services) == 1 or yaml.find((*path, named_folder.KEY)) or earlier_override.extended_file(yaml, path):
             return path
     raise YamlError(f"it has no service with the key {named_folder.KEY}")
 

@@ -79,7 +79,6 @@ class Archive(Sidecar):
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
-        table.flag("adaptive", default=True)  # Stored files have this key, and every schedule is adaptive.
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),

@@ -73,7 +73,10 @@ def open_cluster(
     )
     only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
     if not only_looks:
+        from haop.migration import files
+
         migration.migrate_if_needed(cluster.project, project_folder)
+        files.migrate(cluster)
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
     _require_allowed(ctx, wanted.project, changing, locking)
     _announce(wanted, ends_with_status="ends with status" in locking.traits)

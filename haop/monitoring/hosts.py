@@ -8,7 +8,6 @@ import json
 import socket
 import threading
 import time
-import tomllib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -31,6 +30,7 @@ from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
+from haop.model.config import reading
 from haop.model.config.hosts import WATCHER, HostSpec, ports_on
 from haop.model.config.spec import ClusterSpec
 from haop.model.docker_resource import DockerResource
@@ -342,7 +342,7 @@ def election(files: Path) -> Election:
 
 
 def _spec(files: Path) -> ClusterSpec:
-    document = tomllib.loads((files / "haop.toml").read_text(encoding="utf-8"))
+    document = reading.parse(reading.read_text(files / "haop.toml"))
     document.pop("drills", None)  # their reports are on the operators' machines
     return ClusterSpec.from_toml(document, sidecar_kinds())
 

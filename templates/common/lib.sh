@@ -19,7 +19,7 @@ find_psql() {
     fi
 }
 
-# Runs psql in haop's own database. Data of an earlier release lack it until `haop up`: then psql runs in postgres, or in
+# Runs psql in haop's own database. New or restored data may lack it until `haop up`: then psql runs in postgres, or in
 # fallback_database. A server that has used up the connect timeout of two seconds gets no second attempt.
 maintenance_psql() {  # connection string, arguments of psql; runs it through the command in psql_runner if that is set
     psql_server=$1

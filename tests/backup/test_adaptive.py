@@ -70,9 +70,7 @@ def test_wal_of_the_working_day_waits_for_the_night(folder):
     assert (backups.run("due_backup"), backups.codes()) == ([], [])
 
 
-@pytest.mark.parametrize(
-    ("keys", "due"), [("adaptive = false", "check"), ("adaptive = true", "check"), ('full_every = "1d"', "full")]
-)
+@pytest.mark.parametrize(("keys", "due"), [("", "check"), ('full_every = "1d"', "full")])
 def test_only_full_every_asks_for_daily_backups(folder, keys, due):
     backups = Adaptive(folder, hours_ago=3, keys=keys)
     backups.add(1)

@@ -17,7 +17,7 @@ from tests.releases import golden
 BOTH, MOVE, NEITHER = ("move", "copy"), ("move",), ()
 COMPOSE, LOCAL, HOSTS = "compose", "local", "hosts"
 # The key, a value that is not its default, the commands that carry it over; then its runtimes, if not all.
-MOVED = "moved to hosts"  # its endpoint excludes patroni.proxy
+MOVED = "moved to hosts"
 KEYS = [
     ("backup.accept_same_disk", True, MOVE),
     ("backup.full_every", "2d", MOVE),
@@ -112,7 +112,6 @@ KEYS = [
     ("patroni.followers", ["db0"], NEITHER, HOSTS),
     ("patroni.maximum_lag_on_failover", "9MB", MOVE, HOSTS),
     ("patroni.pace", "calm", MOVE, HOSTS),
-    ("patroni.proxy", 5000, NEITHER, HOSTS),
     ("patroni.watch", True, MOVE, HOSTS),
     ("patroni.watchdog", "/dev/watchdog", NEITHER, HOSTS),
     ("pooler.pause_timeout", "9s", MOVE),
@@ -205,15 +204,12 @@ def is_named(key, lines):
 
 
 def test_table_has_every_public_key():
-    """Arrays of tables are compared whole; web.image excludes web.build; no cluster has [container].
-
-    backup.adaptive has no effect.
-    """
+    """Arrays of tables are compared whole; web.image excludes web.build; no cluster has [container]."""
     listed = [f"{row[0]}." for row in KEYS]
     public = {key.partition(" = ")[0].partition("[]")[0] for key in golden.read("configuration")}
     missing = {key for key in public if not any(each.startswith(f"{key}.") for each in listed)}
     of_container = {"container", "container.name", "container.project", "container.service"}
-    assert missing == {"backup.adaptive", "databases", "hosts", "nodes", "roles", "web.image", *of_container}
+    assert missing == {"databases", "hosts", "nodes", "roles", "web.image", *of_container}
 
 
 @pytest.mark.parametrize("command", BOTH)
@@ -284,7 +280,7 @@ def test_carried_address_that_cannot_work_over_hosts_is_named(folder, changes, r
 
 def test_names_on_the_network_of_a_moved_stack_outlast_a_second_move(folder):
     names = {key: value for key, value, *rest in KEYS if MOVED in rest}
-    new, _ = moved(source(folder, HOSTS, {**names, "patroni.proxy": None}))
+    new, _ = moved(source(folder, HOSTS, names))
     assert {key: value_of(new, key) for key in names} == names
 
 

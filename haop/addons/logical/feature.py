@@ -16,6 +16,7 @@ from haop.core.project import Project, peek
 from haop.core.project.audit import record
 from haop.core.state.records import replacement
 from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
+from haop.migration.readers import layouts
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
@@ -54,15 +55,11 @@ def _sync_once(cluster: Cluster) -> None:
 
 
 def _was_logical(project: Project) -> bool:
-    """Return whether the cluster was last started with logical replication.
-
-    A cluster of an earlier release has no applied configuration; `stack/` has what it runs.
-    """
+    """Return whether the cluster was last started with logical replication."""
     with suppress(BadConfiguration):
         if (running := peek(project.root)) and running.is_applied and running.spec.logical:
             return True
-    rendered = project.stack / "postgresql.conf"
-    return rendered.exists() and b"wal_level = 'logical'" in rendered.read_bytes()
+    return layouts.has_rendered_logical(project.root)
 
 
 class LogicalFeature(Feature):

@@ -10,7 +10,10 @@ from haop.backup.files.manifest import Manifest, Mount
 UNKNOWN = 0  # in place of a time; then no snapshot may expire
 _LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
 MANY_FILES = 50
-LOSS_ENDINGS = (", and was emptied", " had many files, and is empty")  # of a stored problem; the second is of 0.5.0
+LOSS_ENDINGS = (
+    ", and was emptied",
+    " had many files, and is empty",
+)  # in a manifest; the second is of 0.5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,8 +96,3 @@ def of_manifest(manifest: Manifest, at: float) -> tuple[Contents, ...]:
         for mount in manifest.mounts
         if mount.name in manifest.file_counts
     )
-
-
-def of_names(names: Iterable[str]) -> tuple[Contents, ...]:
-    """Return the contents of the mounts that 0.5.0 has seen with many files; it did not record when."""
-    return tuple(Contents(name=name, files=MANY_FILES) for name in names)

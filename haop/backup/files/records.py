@@ -54,7 +54,6 @@ class Status:
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)
     sqlite_files: tuple[str, ...] = ()
-    filled: tuple[str, ...] = ()  # of 0.5.0, in place of `contents`: the names of the mounts that had many files
     contents: tuple[Contents, ...] = ()  # of the newest snapshot
     emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
     names_loss: bool = False  # the newest snapshot lacks their files, and a restore of it says so

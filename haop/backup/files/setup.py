@@ -97,7 +97,6 @@ def _with_selection(status: Status, selection: Selection) -> Status:
         new_mounts=(),
         latest=None,
         selection=status.selection if not status.latest or status.latest.manifest.mounts == chosen else "",
-        filled=tuple(name for name in status.filled if any(each.name == name for each in chosen)),
         contents=tuple(each for each in status.contents if emptied.successor(each, chosen)),
     )
 

@@ -144,7 +144,7 @@ class Task:
                 tags={key: value for key, value in tags.items() if value},
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if has_same_paths and not rereads and before.taken_at < began else 0,
-                contents=before.contents or emptied.of_names(before.filled),
+                contents=before.contents,
                 emptied=before.emptied,
                 missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
                 rereads=rereads,
@@ -172,7 +172,6 @@ class Task:
                 latest=selection,
                 versions={**status.versions, **versions(containers)},
                 images=manifest.images,
-                filled=(),
                 contents=tuple(replace(each, at=ended) for each in taken.contents),
                 emptied=tuple(dict.fromkeys((*status.emptied, *taken.emptied))),
                 names_loss=bool(taken.lacking),
@@ -199,7 +198,7 @@ class Task:
     def prune(self, retained: Retained, report: Report) -> int:
         """Remove the snapshots that no backup of the database and no emptied mount needs, and return their number."""
         before = self.status.read()
-        held = {each.at for each in (*before.emptied, *before.contents, *emptied.of_names(before.filled))}
+        held = {each.at for each in (*before.emptied, *before.contents)}
         removed, keep_seconds = 0, self.archive.keep_seconds
         with self._recording(PRUNE):
             if keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:

@@ -9,12 +9,13 @@ from haop.core.operations.init import free_ports
 from haop.core.project import toml_text
 from haop.errors import Refused
 from haop.features import sidecar_kinds
+from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 
 
 def parse_spec(text: str) -> ClusterSpec:
     """Parse the text of a `haop.toml`."""
-    return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
+    return ClusterSpec.from_toml(reading.parse(reading.normalise_text(text)), sidecar_kinds())
 
 
 def require_empty_volume(spec: ClusterSpec) -> None:

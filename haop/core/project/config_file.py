@@ -23,15 +23,16 @@ def save_edits(project: Project) -> None:
     for name in dict.fromkeys(edit.file for edit in project.edits):
         edits = [edit for edit in project.edits if edit.file == name]
         try:
-            _edit_file((project.root / name).resolve(), edits)
+            edit_file(project.root / name, edits)
         except (OSError, ValueError, Refused):
             if not project.is_applied:
                 raise
             _LOG.warning("%s cannot be edited; to get the cluster's own, move it away, then: haop join", name)
 
 
-def _edit_file(path: Path, edits: list[Edit]) -> None:
-    content = reading.read_bytes(path)
+def edit_file(path: Path, edits: list[Edit]) -> None:
+    """Make the edits in a file, or in the one to which it links, and keep its mode."""
+    content = reading.read_bytes(path := path.resolve())
     text = before = saved_text.decode(content)
     for edit in edits:
         text = edit.change(text)

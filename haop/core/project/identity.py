@@ -47,7 +47,7 @@ def state_directory_of(root: Path) -> Path | None:
             return state_directory
         if folder == root and _is_in_use(named_directory) and _recorded_stamp(state_directory) == folder_inode(root):
             return state_directory  # the files of another cluster of this machine were copied over its own
-        # A follower of 0.3.0 has not recorded its folder.
+        # Without a recorded folder, only the ID of the paired cluster in `.env` shows whose folder this is.
         if folder is None and not _is_in_use(named_directory) and is_peer(state_directory, env_id):
             return state_directory
     return named_directory

@@ -10,13 +10,14 @@ from typing import Any
 from haop.core.project import command_only_keys, identity, location, placement, private_folder
 from haop.core.project.base import Edit, Project
 from haop.core.project.names import CONFIG, ENV
-from haop.core.state import directory, legacy
+from haop.core.state import directory
 from haop.core.state.record import Damaged
 from haop.core.state.records import pairing
 from haop.core.state.records.configuration import APPLIED_CONFIGURATION, PLACEMENT, Placement
 from haop.core.state.records.directory import CLUSTER_NAME
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
+from haop.migration.readers import layouts
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
@@ -186,7 +187,7 @@ def _load_desired(root: Path, *edits: Edit) -> Project:
             raise former_name(former, project.spec.name)
     if project.spec.deployment.has_service_network:
         project = replace(
-            project, placement=placement.read(legacy.folder_with(PLACEMENT.name, project.dot_haop, project.records))
+            project, placement=placement.read(layouts.folder_with(PLACEMENT.name, project.dot_haop, project.records))
         )
     return with_rebuilt_spec(project)
 

@@ -12,9 +12,9 @@ from haop.core.state.records.configuration import PLACEMENT, Placement
 from haop.core.state.records.failover import GUARD_LOCK, LAST_PRIMARY
 from haop.core.state.records.passwords import SUPERUSER_PASSWORDS
 from haop.errors import HaopError
+from haop.migration.readers import layouts
 from haop.model.hint import Hint
 
-_NOT_MOVED = "haop up has not yet moved the guard's records"
 _TRACES_OF_A_START = (GUARD_LOCK, LAST_PRIMARY, SUPERUSER_PASSWORDS)
 
 
@@ -33,12 +33,12 @@ def read(folder: Path) -> Placement:
     """Return the stored choice of whether a cluster has a state directory, and runs its guard as a Compose service.
 
     The result also has Docker's socket and cgroup driver. Without a record in `folder`, the default is to have both;
-    but a cluster that an earlier release has started has neither.
+    but a cluster that has run without one has neither.
     """
     if stored := PLACEMENT.read_if_intact(folder):
         return stored
     if folder.parent != directory.ROOT and has_run(folder):
-        return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED)
+        return Placement(no_home=layouts.NOT_PLACED, no_service=layouts.NOT_PLACED)
     return Placement()
 
 

@@ -7,5 +7,4 @@ the core decides on, and each feature has its own in its `records.py`.
     directory       moves records between `.haop` and the state directory
     mirror          copies the state directory into a Docker volume
     event_log       the audit trail, which is appended to and rotated
-    legacy          reads the layouts of earlier releases
 """

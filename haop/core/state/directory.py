@@ -1,7 +1,6 @@
 """Moves the records that commands share with the guard between `.haop` and the cluster's state directory.
 
-Symbolic links in `.haop` lead to the records that people look for. haop does not write through the links; an earlier
-release does, and so takes the same locks.
+Symbolic links in `.haop` lead to the records that people look for. haop does not write through the links.
 """
 
 import logging
@@ -13,11 +12,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from haop.core.state import declarations, legacy, mirror
+from haop.core.state import declarations, mirror
 from haop.core.state.record import Entry, Kind, Location, locked_folder
 from haop.core.state.records.configuration import APPLIED
 from haop.core.state.records.directory import CLUSTER_NAME, GATHERED, GATHERING, STALE_RECORDS
 from haop.core.state.records.operations import EVENTS
+from haop.migration.readers import layouts
 from haop.system import state_file
 from haop.system.files import sync_folder
 
@@ -127,7 +127,7 @@ def delete(state_directory: Path, dot_haop: Path) -> None:
 
 def is_new(state_directory: Path) -> bool:
     """Return whether the records have yet to move from `.haop` into this state directory."""
-    is_done = GATHERED.exists(state_directory) or legacy.has_gathered_without_marker(state_directory)
+    is_done = GATHERED.exists(state_directory) or layouts.has_gathered_without_marker(state_directory)
     return GATHERING.exists(state_directory) or not is_done
 
 

@@ -5,7 +5,8 @@
     HELD_PASSWORDS.write(project, {"shop": "..."})
     HELD_PASSWORDS.read(project)
 
-Paths and contents are stored formats. A field that an earlier release did not write needs a default.
+Paths and contents are stored formats. A field that an earlier release did not write needs a default; any other
+change needs a conversion in `haop.migration`.
 """
 
 import fcntl
@@ -21,8 +22,9 @@ from typing import Any, Generic, Protocol, Self, TypeAlias, TypeVar, cast
 
 import msgspec
 
-from haop.core.state import legacy, mirror
+from haop.core.state import mirror
 from haop.errors import Refused
+from haop.migration.readers import documents, layouts
 from haop.system import state_file
 from haop.system.files import sync_folder
 
@@ -118,7 +120,7 @@ class Entry:
         if isinstance(where, Path):
             return where / self.name
         if self.location is Location.BOTH:
-            return legacy.folder_with(self.name, where.dot_haop, where.records) / self.name
+            return layouts.folder_with(self.name, where.dot_haop, where.records) / self.name
         return (where.dot_haop if self.location is Location.PROJECT else where.records) / self.name
 
     def exists(self, where: Where) -> bool:
@@ -236,7 +238,7 @@ class Record(Entry, Generic[T]):
         if self.content is str:
             document = content.decode()
         elif self.content is not bytes:
-            document = legacy.as_object(json.loads(content), self.content)
+            document = documents.converted(self.name, json.loads(content))
         return converted(document, self.content)
 
     @property

@@ -11,7 +11,6 @@ from haop.clients.postgres.connection import Login, Unanswered, connected
 from haop.core.cluster import Cluster, access
 from haop.core.operations import status as status_operation
 from haop.core.operations.status import Assessment
-from haop.core.project.audit import record
 from haop.diagnostics.check import application, damage, queries, repair
 from haop.diagnostics.check.compare import TableComparison
 from haop.diagnostics.check.results import (
@@ -119,7 +118,7 @@ class _CheckRun:
         step = self.progress.step
         try:
             databases = self.databases(only)
-            self.add_reader()  # before the token, so that every standby that replays it has the role
+            self.require_reader()
             with step("every standby replays a token written on the primary"):
                 checks = [*self.replay()]
             with step("check that standbys refuse writes; check the replication role, TLS and pg_hba.conf"):
@@ -151,17 +150,11 @@ class _CheckRun:
             )
         return [(name, is_open) for name, is_open in found.items() if only in {None, name}]
 
-    def add_reader(self) -> None:
-        """Create haop's role for reading tables, if it is missing.
-
-        The first release had no role for reading tables, and its clusters are checked before any `haop up`.
-        """
+    def require_reader(self) -> None:
+        """Refuse if haop's role for reading tables is missing."""
         with connected(self.primary.endpoint, self.admin, answer_seconds=self.patience) as link:
-            if link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", [roles.READER]).fetchone():
-                return
-            link.execute("SET synchronous_commit = local")
-            roles.ensure_reader(link, self.cluster.secrets.reader_password)
-        record(self.cluster.project, "change roles", f"created {roles.READER}")
+            if not link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", [roles.READER]).fetchone():
+                raise Refused(f"the role {roles.READER} is missing", hint=Hint("create it: haop up", "up"))
 
     def replay(self) -> Iterator[Check]:
         results = queries.replay_seconds(self.primary.endpoint, self.standbys, self.admin, deadline=self.patience)

@@ -94,7 +94,8 @@ class ProxySpec:
                 raise SpecError(f"{TABLE}.{key}", f"over several hosts a service cannot have it; set {key} = {value}")
             return
         for key, port in (("port", self.port), ("replica_port", self.replica_port)):
-            if port < _LOWEST_PORT:
+            is_left_out = runtime == "hosts" and key == "replica_port" and not port
+            if port < _LOWEST_PORT and not is_left_out:
                 raise SpecError(f"{TABLE}.{key}", f"expected a port from {_LOWEST_PORT}, not {port}")
         if runtime == "hosts" and self.listen not in {LOOPBACK, EVERY_ADDRESS}:
             raise SpecError(f"{TABLE}.listen", f'it runs on each host: expected "{LOOPBACK}" or "{EVERY_ADDRESS}"')

@@ -129,7 +129,7 @@ class HostsSpec:
         """
         etcd, patroni = top.table("etcd", required=False), top.table("patroni", required=False)
         hosts = _hosts(top)
-        names, endpoint = tuple(host.name for host in hosts), _endpoint(top, patroni)
+        names, endpoint = tuple(host.name for host in hosts), _endpoint(top)
         if not (require_tls or endpoint):
             problem = "over several hosts only the clients of an endpoint can do without TLS; add [endpoint]"
             raise SpecError("database.require_tls", f"{problem}, or remove this key")
@@ -203,20 +203,13 @@ def _allowed(patroni: Table) -> tuple[str, ...] | None:
     return networks if "allow" in patroni.values else None
 
 
-def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:
-    """Parse `[endpoint]`, or `patroni.proxy`, its former name, which has no port for standbys."""
-    port = patroni.integer("proxy", at_least=0, at_most=65535, default=0)
-    if 0 < port < 1024:
-        raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {port}")
-    found = ProxySpec.from_table(
+def _endpoint(top: Table) -> ProxySpec | None:
+    endpoint = ProxySpec.from_table(
         top.table(endpoint_config.TABLE, required=False), given=endpoint_config.TABLE in top.values
     )
-    if not found:
-        return ProxySpec(port=port, replica_port=0) if port else None
-    if port:
-        raise SpecError(patroni.key("proxy"), f"it is the former name of {endpoint_config.TABLE}.port; remove it")
-    found.check_runtime("hosts")
-    return found
+    if endpoint:
+        endpoint.check_runtime("hosts")
+    return endpoint
 
 
 def _hosts(top: Table) -> tuple[HostSpec, ...]:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from haop.migration.readers import configuration
 from haop.model import saved_text
 
 MAX_BYTES = 64 * 2**20
@@ -59,6 +60,12 @@ def normalise_text(text: str) -> str:
 
 
 def parse(text: str) -> dict[str, Any]:
+    """Parse the `haop.toml` of any release into today's keys. Raises the errors of `parse_as_written`."""
+    configuration.convert(document := parse_as_written(text))
+    return document
+
+
+def parse_as_written(text: str) -> dict[str, Any]:
     """Parse a TOML text, within the limit on nesting.
 
     Raises:

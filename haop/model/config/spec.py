@@ -354,7 +354,7 @@ class ClusterSpec:
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
         nodes = _nodes(top, hosts_spec) if manages_nodes else ()
         for name in (node.name for node in nodes if node.name.startswith("notify-")):
-            sidecars.pop(name, None)  # an earlier release allowed that name; its host does without a standby
+            sidecars.pop(name, None)  # The node keeps that name, and its host does without a notifier.
         hosts_endpoint = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
         name_rule = (SQL_NAME, SQL_NAME_RULE) if manages_nodes else (EXISTING_NAME, EXISTING_NAME_RULE)
         first = DatabaseSpec(

@@ -20,8 +20,7 @@ class AdoptionFeature(Feature):
     def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
         """Repair an adopted cluster's set-up for `haop up`, and return the updated cluster.
 
-        This covers a removed volume, a renamed or overwritten folder, a service that leads to the wrong cluster, and a
-        superuser that haop shares with the application.
+        This covers a removed volume, a renamed or overwritten folder, and a service that leads to the wrong cluster.
         """
         if cluster.project.spec.application.volumes:
             from haop.steps.adoption import lone_volume
@@ -32,7 +31,7 @@ class AdoptionFeature(Feature):
             return cluster
         from haop.application import database_service, gitignore
         from haop.application.adoption_record import AdoptionRecord
-        from haop.steps.adoption import after_move, passwords, renamed, renamed_service
+        from haop.steps.adoption import after_move, renamed, renamed_service
 
         with tolerated("git may not ignore .env", OSError):
             gitignore.write_if_missing(cluster.project.root, cluster.project.spec)
@@ -45,8 +44,7 @@ class AdoptionFeature(Feature):
         record = AdoptionRecord.read(cluster.project.root)
         if not (record and record.override):
             return cluster
-        cluster = renamed_service.apply_rename(renamed.apply_rename(cluster, record, progress), progress)
-        return passwords.add_own_superuser(cluster, record)
+        return renamed_service.apply_rename(renamed.apply_rename(cluster, record, progress), progress)
 
     def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
         """Write the override again, if the application's Compose files lack it."""

@@ -6,28 +6,23 @@ password in `.env` is set as soon as the application has it, too.
 
 import logging
 import re
-import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.application import compose_project, logins
 from haop.application.adoption_record import AdoptionRecord
-from haop.clients.postgres import replication, roles
-from haop.clients.postgres.connection import BoundedConnection, connected
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import BoundedConnection
 from haop.core.cluster import Cluster, sessions
-from haop.core.operations.apply import save_edits
-from haop.core.project import ENV, Edit, env_file, retired_passwords
+from haop.core.project import retired_passwords
 from haop.core.project.audit import record
 from haop.core.state.record import Record
 from haop.core.state.records import replacement
 from haop.core.state.records.passwords import HELD_PASSWORDS
-from haop.errors import ConnectionFailed, HaopError
-from haop.model.authentication import ADMIN, ADMIN_KEY
-from haop.model.service import State
+from haop.errors import HaopError
 from haop.model.settings import SUPERUSER
 from haop.steps.adoption.container import connect_client
 from haop.steps.adoption.records import AGREED_PASSWORDS, RESTORED_VERIFIERS
@@ -214,33 +209,3 @@ def _recorded(cluster: Cluster, stored: Record[dict[str, str]]) -> dict[str, str
 def _store_if_changed(cluster: Cluster, stored: Record[dict[str, str]], passwords: Mapping[str, str]) -> None:
     if passwords != _recorded(cluster, stored):
         stored.update(cluster.project, lambda _: dict(passwords))
-
-
-def add_own_superuser(cluster: Cluster, adoption: AdoptionRecord) -> Cluster:
-    """Create haop's own superuser if haop shares postgres with the application, and return the updated cluster.
-
-    An earlier release logs in as postgres, even if that role is the application's.
-    """
-    if cluster.secrets.admin_user == ADMIN or not adoption.done or any(account.made for account in adoption.accounts):
-        return cluster
-    names = (node.name for node in cluster.project.spec.nodes)
-    running = [name for name in names if cluster.runtime.state(name).state is State.RUNNING]
-    admin_password = secrets.token_urlsafe(24)
-
-    def create(password: str) -> bool:
-        login = replace(cluster.accounts.admin, password=password)
-        for node in running:
-            with suppress(ConnectionFailed), connected(cluster.runtime.endpoint(node), login) as connection:
-                if not replication.in_recovery(connection):
-                    connection.execute("SET synchronous_commit = local")
-                    roles.ensure_superuser(connection, ADMIN, admin_password)
-                    return True
-        return False
-
-    if not running or not (
-        create(cluster.secrets.postgres_password) or any(map(create, application_passwords(cluster)))
-    ):
-        return cluster
-    cluster = save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: admin_password}))))
-    record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
-    return cluster

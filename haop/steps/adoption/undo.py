@@ -4,7 +4,6 @@ After an adoption by dump the old volume has the data of that time only; the vol
 got the cluster's version gets the cluster's data, also after an upgrade: see `destination.py`.
 """
 
-import re
 import shutil
 from contextlib import suppress
 from dataclasses import replace
@@ -25,6 +24,7 @@ from haop.core.state.records import pairing
 from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
 from haop.core.state.records.passwords import SECRETS_FOLDER
 from haop.errors import CommandFailed, HaopError, Refused
+from haop.migration.readers import layouts
 from haop.model.authentication import ADMIN
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
@@ -115,13 +115,7 @@ def _adopted_version(cluster: Cluster, record: AdoptionRecord) -> str:
     if record.dump:
         return record.dump.version
     project = cluster.project
-    # Only for the record of an older release, which lacks `postgres`.
-    upgraded_from = (
-        int(found[1])
-        for event in project.events()
-        if event.action == "upgrade" and (found := re.match(r"from PostgreSQL (\d+)", event.detail or ""))
-    )
-    return str(record.postgres or next(upgraded_from, project.spec.postgres))
+    return str(record.postgres or layouts.first_version(project.events(), project.spec.postgres))
 
 
 def kept_data(cluster: Cluster, record: AdoptionRecord) -> str | None:

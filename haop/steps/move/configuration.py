@@ -51,7 +51,6 @@ _EXCLUDED = {
     "etcd.port": "",
     "patroni.allow": "",
     "patroni.followers": "",
-    "patroni.proxy": "it has become [endpoint]",
     "patroni.watchdog": "a device of the old hosts",
 }
 _RECOVERY = ("write_recovery", "read_recovery")

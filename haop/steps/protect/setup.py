@@ -137,6 +137,7 @@ def add(client: ContainerClient, secrets: Secrets) -> None:
         query("maintenance"),
         "\\gexec",
         query("steps/protect/setup"),
+        query("migration/summarize_wal") if facts.can_alter_system else "",
         query("steps/protect/hold_wal"),
         "SELECT pg_reload_conf()" if facts.missing_settings else "",
     )
@@ -154,7 +155,7 @@ def restore_rules(client: ContainerClient) -> None:
 
 def remove(client: ContainerClient, secrets: Secrets) -> list[str]:
     """Remove all that `add` has added. Return what is left, for the user to remove."""
-    client.sql(query("steps/protect/reset"))
+    client.sql(query("migration/summarize_wal") + query("steps/protect/reset"))
     names = (secrets.replication_user, secrets.monitor_user, secrets.admin_user)
     client.docker.drop_roles(client.container, (*names, GROUP), None)
     facts = ServerFacts.read(client)

@@ -315,7 +315,7 @@ def test_records_of_the_last_release_open_and_its_filled_mounts_stay_watched():
     stored = {"manifest": manifest, "private": [], "omitted": {}, "known": [], "closed": {}, "databases": []}
     chosen, status = SELECTION.decode(json.dumps(stored).encode()), STATUS.decode(b'{"filled": ["uploads"]}')
     assert (Layout.of(chosen), asdict(chosen.manifest)["data_path"]) == (None, ".")
-    (lost,) = emptied.since(emptied.of_names(status.filled), [UPLOADS], ())
+    (lost,) = emptied.since(status.contents, [UPLOADS], ())
     assert (lost.loss, lost.at) == ("uploads had many files, and was emptied", emptied.UNKNOWN)
 
 

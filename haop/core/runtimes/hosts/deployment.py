@@ -9,22 +9,17 @@ from haop import features
 from haop.core.project import Project
 from haop.core.runtimes.hosts import faults, ssh
 from haop.core.runtimes.hosts.stack import HostStack, on_each
-from haop.core.state import legacy
 from haop.core.state.records.runtimes import DEPLOYED_HOSTS, DeployedHosts
 from haop.errors import HostUnreachable
+from haop.migration.readers import layouts
 from haop.model.config.hosts import TUNNEL, WATCHER, HostSpec
 from haop.system.tolerance import tolerated
 
 
 def read(project: Project) -> DeployedHosts:
-    """Return the recorded deployment.
-
-    Without the file, the audit trail shows whether a release has started the cluster.
-    """
+    """Return the recorded deployment. Without the record, the audit trail shows whether the cluster has data."""
     return DEPLOYED_HOSTS.read(project) or DeployedHosts(
-        has_database=legacy.was_started_over_hosts(
-            event.action for event in project.newest_events() if event.outcome == "done"
-        )
+        has_database=layouts.was_started_over_hosts(project.newest_events())
     )
 
 

@@ -25,6 +25,7 @@ from haop.core.runtimes.local.data import LocalData, LocalFolders
 from haop.core.state.records.configuration import APPLIED, CURRENT
 from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
+from haop.migration.readers import layouts
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.system import pids
@@ -52,11 +53,8 @@ class LocalRuntime(Runtime):
 
     @property
     def _stack(self) -> Path:
-        """The folder with the applied files of `stack/`.
-
-        A cluster of an earlier release has none before its next `haop up`, and uses `stack/` itself.
-        """
-        return self._applied / CURRENT if (self._applied / CURRENT).is_dir() else self._project.stack
+        """The folder with the applied files of `stack/`."""
+        return layouts.running_stack(self._applied / CURRENT, self._project.root)
 
     @cached_property
     def data(self) -> LocalData:

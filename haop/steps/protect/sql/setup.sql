@@ -48,7 +48,7 @@ $$;
 -- ALTER SYSTEM would override a value that the user has written into postgresql.conf since.
 SELECT format('ALTER SYSTEM RESET %I', name), 'SELECT pg_reload_conf()'
 FROM json_each_text(shobj_description('haop_roles'::regrole, 'pg_authid')::json) JOIN pg_file_settings ON name = key
-WHERE name IN ('wal_keep_size', 'summarize_wal') GROUP BY name
+WHERE name = 'wal_keep_size' GROUP BY name
 HAVING count(*) > 1 AND bool_or(setting = value AND sourcefile LIKE '%/postgresql.auto.conf') \gexec
 
 -- The comment tells reset.sql which settings are haop's. It stays with the data, as the settings do.
