@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from haop.core.cluster import Cluster
-from haop.core.project import CONFIG, Edit, Project, config_file, identity
+from haop.core.project import CONFIG, Edit, Project, config_file, identity, placement
 from haop.core.state import declarations
 from haop.core.state.record import Record
 from haop.core.state.records.configuration import ADOPTION
 from haop.core.state.records.directory import GATHERED
-from haop.core.state.records.operations import EVENTS
 from haop.core.state.records.runtimes import DEPLOYED_HOSTS, DeployedHosts
 from haop.errors import HaopError
 from haop.migration.readers import configuration, documents, layouts
@@ -39,7 +38,9 @@ def migrate(cluster: Cluster) -> None:
     # The number does not cover this file: a checkout or a restore can bring an older one back.
     with tolerated(f"{CONFIG} keeps keys of an earlier release, which haop converts as it reads", HaopError, OSError):
         convert_configuration(project)
-    if (FORMAT.read_if_intact(project) or 0) >= CURRENT_FORMAT or not EVENTS.exists(project):
+    if (FORMAT.read_if_intact(project) or 0) >= CURRENT_FORMAT:
+        return
+    if not (placement.has_run(project.records) or project.spec.hosts):  # Its first start stores the number.
         return
     with tolerated("the records keep their earlier format, which haop converts as it reads", HaopError, OSError):
         recover_adoption(cluster)

@@ -46,7 +46,6 @@ SPEC_KEYS = {
     "drills": {"every"},
     "notify": set(),
     "pooler": {"port", "size", "pause_timeout"},
-    "compatibility": {"psql_superuser", "former_event_names"},
 }
 # Keys that only one runtime has. [web] is commented out: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}

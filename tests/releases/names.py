@@ -11,7 +11,6 @@ import inspect
 import io
 import json
 import re
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

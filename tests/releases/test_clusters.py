@@ -62,6 +62,11 @@ def assert_looking_writes_nothing(project: Path, folder: Path) -> None:
     assert written == []
 
 
+def rows_by_node(project: Path) -> dict[str, int]:
+    (ledger,) = CURRENT.json(project, "check", "--contents")["tables"]
+    return {node: read["rows"] for node, read in ledger["nodes"].items()}
+
+
 def without_new_keys(new, old):
     """`new` without the keys that `old` lacks."""
     if isinstance(new, dict) and isinstance(old, dict):
@@ -120,8 +125,10 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
 
         # The old guard still runs, and stack/ is the old one.
         assert healthy_primary(project, "status", old_guard=runtime != "hosts") == report["new_primary"]
-        (ledger,) = CURRENT.json(project, "check", "--contents")["tables"]
-        assert {node: read["rows"] for node, read in ledger["nodes"].items()} == {"db1": 20, "db2": 20}
+        if commit == FIRST:
+            assert "create it: haop up" in CURRENT.run(project, "check", code=2).err
+        else:
+            assert rows_by_node(project) == {"db1": 20, "db2": 20}
         own = [event for event in events(CURRENT, project) if event["actor"] != "patroni"]
         trail = [event for event in trail if event["actor"] != "patroni"]
         assert without_new_keys(own[: len(trail)], trail) == trail
@@ -134,7 +141,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
 
         if (runtime, commit) == ("local", SIXTH) and load(project).spec.postgres >= 17:
             old.run(project, "backup")  # It is incremental.
-            restored = CURRENT.run(project, "restore", "--table", "ledger", "--latest")
+            restored = CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only")
             assert " has 20 rows" in restored.out
         if runtime == "compose" and commit in {FIRST, THIRD}:
             move_to_applied_copy(project)
@@ -143,15 +150,15 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
             append(project / "haop.toml", f'[backup]\nrepository = "{repository}"\ntimes = []\ntest_every = "0s"')
             append(project / "haop.toml", "[compatibility]\npsql_superuser = true")
             start(CURRENT, project)
-            CURRENT.run(project, "psql", "-c", "CREATE ROLE clerk", "-c", "GRANT SELECT ON ledger TO clerk")
+            assert "[compatibility]" not in (project / "haop.toml").read_text().splitlines()
             CURRENT.run(project, "restore-point", "twenty")
         primary = healthy_primary(project, "up", "--yes")
         assert CURRENT.json(project, "switchover", "--yes")["new_primary"] != primary
         write(CURRENT, project, 21, 30)
-        assert rows(project) == [*range(1, 31)]
-        CURRENT.run(project, "backup")  # from 17 on a compressed backup whose parent is not
-        assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
-        CURRENT.run(project, "restore", "--to-name", "twenty", "--yes", code=baseline_exit_code(project))
+        assert rows_by_node(project) == {"db1": 30, "db2": 30}
+        CURRENT.run(project, "backup")
+        assert " has 30 rows" in CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only").out
+        CURRENT.run(project, "restore", "cluster", "--to-name", "twenty", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 21)]
 
 
@@ -201,7 +208,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         write(old, project, 11, 20)
         old.run(project, "down")
         if commit != FIRST:  # a copy of that one shares nothing
-            assert_refused(copy_of(project), project, "restore --latest --yes")
+            assert_refused(copy_of(project), project, "restore cluster --latest --yes")
 
         assert healthy_primary(project, "up", "--yes") == "db2"
         assert rows(project) == [*range(1, 21)]
@@ -230,7 +237,7 @@ def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
         shutil.rmtree(repository)
         repository.mkdir()
 
-        CURRENT.run(project, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
+        CURRENT.run(project, "restore", "cluster", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 11)]
 
 
@@ -270,7 +277,7 @@ def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
                 assert rows(place) == [*range(1, last + 1)]
         (empty := project.with_name("empty")).mkdir()
         kept = next(project.glob(".haop/*-recovery.env"))
-        CURRENT.run(empty, "restore", "--from", str(kept), "--to-time", times[10].isoformat(), "--yes")
+        CURRENT.run(empty, "restore", "machine", str(kept), "--to-time", times[10].isoformat(), "--yes")
         with cleaned_up(empty):
             assert rows(empty) == [*range(1, 11)]
 
@@ -311,8 +318,8 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         shutil.rmtree(repository)
         repository.mkdir()
 
-        assert "--line timeline-1 or --line timeline-2" in CURRENT.run(project, "up", "--from-backup", code=2).err
-        CURRENT.run(project, "up", "--from-backup", "--line", "timeline-1", "--yes", code=baseline_exit_code(project))
+        assert "--line timeline-1 or --line timeline-2" in CURRENT.run(project, "restore", "cluster", code=2).err
+        CURRENT.run(project, "restore", "cluster", "--line", "timeline-1", "--yes", code=baseline_exit_code(project))
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
-        assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
+        assert " has 30 rows" in CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only").out

@@ -43,8 +43,6 @@ KEYS = [
     ("cluster.runtime", COMPOSE, ("copy",), COMPOSE),
     ("cluster.runtime", HOSTS, MOVE, HOSTS),
     ("cluster.sync_strict", True, MOVE),
-    ("compatibility.former_event_names", True, MOVE),
-    ("compatibility.psql_superuser", True, MOVE),
     ("compose.cpus", 1.5, NEITHER, COMPOSE, HOSTS),
     ("compose.dns", ["10.9.0.53"], NEITHER, COMPOSE),
     ("compose.dns_search", ["example.com"], NEITHER, COMPOSE),

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any
 
-_COMMAND_ONLY_TABLES = ("compatibility", "drills", "objectives")
+_COMMAND_ONLY_TABLES = ("drills", "objectives")
 _COMMAND_ONLY_WEB_KEYS = ("url", "read_page", "write_page", "health_page")
 
 

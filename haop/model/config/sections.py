@@ -1,4 +1,4 @@
-"""The small tables of `haop.toml`: `[compose]`, `[guard]`, `[notify]`, `[compatibility]`, `[postgres.parameters]`."""
+"""The small tables of `haop.toml`: `[compose]`, `[guard]`, `[notify]`, `[postgres.parameters]`."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -31,19 +31,6 @@ _STOPPED_SECONDS = 0.5
 NOTIFY_URLS, HEARTBEAT = "NOTIFY_URLS", "HEARTBEAT_URL"  # keys of `.env`: they contain tokens and passwords
 PROGRAM = "exec:///"  # an address that is a program
 EXAMPLES = f"examples for {NOTIFY_URLS} in .env: slack:// tgram:// mailto:// https:// (webhook): https://appriseit.com"
-
-PSQL_SETTING = "psql_superuser = true under [compatibility] in haop.toml"
-# By action and outcome: the values that the first release had for the same event.
-FORMER_EVENTS: Mapping[tuple[str, str], Mapping[str, str]] = {
-    ("guard repair", "done"): {"action": "guard bring back"},
-    ("guard repaired", "done"): {"action": "guard brought back"},
-    ("guard repair", "failed"): {"action": "guard BringBack"},
-    ("guard tidy", "failed"): {"action": "guard Tidy"},
-    ("guard reinstate", "failed"): {"action": "guard Reinstate"},
-    ("guard finish rejoin", "failed"): {"action": "guard settle in"},
-    ("guard sync", "failed"): {"action": "guard confirm"},
-    ("container", "exited"): {"action": "end", "outcome": "failed", "actor": "runtime"},
-}
 
 # haop sets these itself: they depend on the node, its paths and its role. Only haop.toml may raise wal_level.
 OWN_PARAMETERS = frozenset({
@@ -172,28 +159,6 @@ def notifies(top: Table, *, has_keys: bool) -> bool:
     if "notify" in top.values and "monitoring" in top.values:
         raise SpecError("notify", "[monitoring] sends the messages; remove one of both")
     return "notify" in top.values
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Compatibility:
-    """Settings for scripts that were written against the first release."""
-
-    psql_superuser: bool = False  # `haop psql` connects as the superuser, with the schema public in its search_path
-    former_event_names: bool = False  # in `haop events --json`
-
-    @classmethod
-    def from_table(cls, table: Table) -> Self:
-        spec = cls(
-            psql_superuser=table.flag("psql_superuser", default=False),
-            former_event_names=table.flag("former_event_names", default=False),
-        )
-        table.close()
-        return spec
-
-    def event(self, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the JSON document of an event, with its former name if that is asked for."""
-        former = FORMER_EVENTS.get((document["action"], document["outcome"]), {}) if self.former_event_names else {}
-        return {**document, **former}
 
 
 def parse_parameters(table: Table) -> dict[str, str]:

@@ -41,7 +41,6 @@ from haop.model.config.hosts import (
 )
 from haop.model.config.sections import (
     CONTAINER_SETTINGS,
-    Compatibility,
     ComposeSpec,
     GuardSpec,
     ImageLayout,
@@ -152,7 +151,6 @@ class ClusterSpec:
     sizing: Mapping[str, str] = field(default_factory=dict)  # for this machine; `parameters` override it
     guard: GuardSpec = field(default_factory=GuardSpec)
     notify: bool = False  # whether haop.toml has [notify]
-    compatibility: Compatibility = field(default_factory=Compatibility)
     local: LocalSpec = LocalSpec()
     compose: ComposeSpec = field(default_factory=ComposeSpec)
     sidecars: Mapping[str, Sidecar] = field(default_factory=dict)  # by name, in the order in which they start
@@ -386,7 +384,6 @@ class ClusterSpec:
             sizing=parse_sizing(postgres.table("sizing", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
             notify=notifies(top, has_keys=bool(hosts_spec)),
-            compatibility=Compatibility.from_table(top.table("compatibility", required=False)),
             local=LocalSpec.from_table(top.table("local", required=False)),
             compose=ComposeSpec.from_table(top.table("compose", required=False)),
             sidecars=sidecars,
