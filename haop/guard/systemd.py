@@ -17,6 +17,7 @@ from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import private_file, process
 from haop.guard.process import GuardProcess
+from haop.migration.readers import layouts
 from haop.system import privileges, state_file
 from haop.system.files import sync_folder
 from haop.system.programs import run
@@ -122,10 +123,7 @@ def install(project: Project) -> GuardProcess:
     """
     unit, wanted = path(project), text(project)
     before = unit.read_text(encoding="utf-8") if unit.exists() and not state_file.is_blank(unit) else None
-    # As earlier releases wrote it.
-    without_mounts = re.sub(r"(?m)^(RequiresMountsFor|ExecStartPre)=.*\n", "", wanted)
-    without_file = re.sub(r"(?m)^EnvironmentFile=.*\n", "", without_mounts)
-    if before not in {None, wanted, without_mounts, without_file}:
+    if before not in {None, wanted, *layouts.earlier_units(wanted)}:
         raise Refused(
             f"{unit} already exists, with other content than haop would write",
             hint="check it, then remove it: haop guard uninstall",

@@ -36,13 +36,13 @@ def migrate(cluster: Cluster) -> None:
     if not (project := cluster.project).uses_folder:
         return
     # The number does not cover this file: a checkout or a restore can bring an older one back.
-    with tolerated(f"{CONFIG} keeps keys of an earlier release, which haop converts as it reads", HaopError, OSError):
+    with tolerated(f"{CONFIG} keeps keys of an earlier release, which still work", HaopError, OSError):
         convert_configuration(project)
     if (FORMAT.read_if_intact(project) or 0) >= CURRENT_FORMAT:
         return
     if not (placement.has_run(project.records) or project.spec.hosts):  # Its first start stores the number.
         return
-    with tolerated("the records keep their earlier format, which haop converts as it reads", HaopError, OSError):
+    with tolerated("the records keep their earlier format, which still works", HaopError, OSError):
         recover_adoption(cluster)
         convert_records(project)
         record_adopted_version(project)

@@ -89,7 +89,7 @@ def test_the_configuration_page_has_every_key_that_the_source_reads() -> None:
     assert len(read) > 60, "it does find them"
     keys = tool("configuration")["keys"]()
     assert not read - {key.rpartition(".")[2] for key in keys}, "add a table to SAMPLES of docs/configuration.py"
-    listed = {name for name in golden.read("configuration") if " " not in name and "objectives.kill" not in name}
+    listed = {name for name in golden.current("configuration") if " " not in name and "objectives.kill" not in name}
     tables = {name.removesuffix("[]") for name in tool("configuration")["SENTENCES"]["tables"]}
     assert listed - keys.keys() - tables == {"postgres"}
 

@@ -22,6 +22,11 @@ def read(kind: str) -> set[str]:
     return set(path.read_text().splitlines()) if path.exists() else set()
 
 
+def current(kind: str) -> set[str]:
+    """Return the names of a golden file that were not removed."""
+    return read(kind) - {line.removeprefix(f"{kind}: ") for line in read("removed")}
+
+
 def add(kind: str, names: Iterable[str]) -> set[str]:
     """Add names to a golden file, and return the new ones."""
     known = read(kind)

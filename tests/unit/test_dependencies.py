@@ -37,8 +37,8 @@ def test_every_imported_package_is_declared_and_has_an_import_contract() -> None
 
 
 def test_the_wheel_of_the_django_kit_holds_all_that_it_imports_of_haop() -> None:
-    (parts,) = re.findall(r"(?m)^PARTS = (.*)", (ROOT / "haop-django" / "hatch_build.py").read_text())
+    (parts,) = re.findall(r"(?m)^PARTS = (\([^)]*\))", (ROOT / "haop-django" / "hatch_build.py").read_text())
     paths = [ROOT / "haop" / part for part in ast.literal_eval(parts)]
     texts = [file.read_text() for path in paths for file in (path.rglob("*.py") if path.is_dir() else [path])]
     imported = {name for text in texts for name in re.findall(r"(?m)^\s*(?:from|import) haop\.(\w+)", text)}
-    assert imported == {path.stem for path in paths} - {"__init__", "py"}
+    assert imported == {Path(part.partition("/")[0]).stem for part in ast.literal_eval(parts)} - {"__init__", "py"}

@@ -204,7 +204,7 @@ def is_named(key, lines):
 def test_table_has_every_public_key():
     """Arrays of tables are compared whole; web.image excludes web.build; no cluster has [container]."""
     listed = [f"{row[0]}." for row in KEYS]
-    public = {key.partition(" = ")[0].partition("[]")[0] for key in golden.read("configuration")}
+    public = {key.partition(" = ")[0].partition("[]")[0] for key in golden.current("configuration")}
     missing = {key for key in public if not any(each.startswith(f"{key}.") for each in listed)}
     of_container = {"container", "container.name", "container.project", "container.service"}
     assert missing == {"databases", "hosts", "nodes", "roles", "web.image", *of_container}

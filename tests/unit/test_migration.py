@@ -3,6 +3,7 @@
 import errno
 import json
 import tomllib
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -45,7 +46,8 @@ def started(folder, more="", runtime="local"):
     """Return the folder of a project that has run with these further lines in its `haop.toml`."""
     engine = "patroni" if runtime == "hosts" else "streaming"
     options = InitOptions(name="shop", runtime=runtime, engine=engine, postgres=17, first_port=5440)
-    texts = rendering.project_files(specification(folder, options, runtime))
+    spec = specification(folder, options, "hosts" if runtime == "hosts" else "compose")  # It needs no programs.
+    texts = rendering.project_files(replace(spec, runtime=runtime, sidecars={}))
     project = write_project(folder / "shop", texts)
     (project.root / CONFIG).write_text(texts[CONFIG] + more)
     project = load(project.root)
@@ -87,7 +89,7 @@ def test_former_keys_are_dropped_with_one_message_and_all_else_stays(folder, cap
     (message,) = caplog.messages
     assert "[compatibility] was dropped" in message
     assert "backup.adaptive was dropped" in message
-    assert desired_configuration.read(load(root)).changes == {"backup.keep": 'changed from "14d" to "15d"'}
+    assert desired_configuration.read(load(root)).changes == {"backup.keep": '"14d" becomes "15d"'}
 
 
 def test_file_that_a_checkout_brings_back_is_migrated_again(folder):

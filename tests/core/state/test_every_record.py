@@ -198,5 +198,7 @@ def test_each_declaration_in_the_source_is_found_and_has_a_path_of_its_own():
 
 def test_only_the_package_state_builds_paths_of_stored_state():
     builds = re.compile(r"\b(records|dot_haop|state_directory|DOT_HAOP) / |\{DOT_HAOP\}/\w")
-    outside = {path: text for path, text in SOURCES.items() if "/haop/core/state/" not in str(path)}
+    outside = {
+        path: text for path, text in SOURCES.items() if not re.search("/haop/(core/state|migration)/", str(path))
+    }
     assert [(path.name, line) for path in outside for line in outside[path].splitlines() if builds.search(line)] == []
