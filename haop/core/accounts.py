@@ -12,6 +12,7 @@ from haop.errors import BadConfiguration, Refused
 from haop.model import settings
 from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
+from haop.model.text import plural
 
 
 class Accounts:
@@ -94,7 +95,7 @@ class Accounts:
         if missing := [key for key in keys.values() if not values.get(key)]:
             lines = " ".join(f'"{key}=$(openssl rand -hex 24)"' for key in missing)
             raise BadConfiguration(
-                f"{self._env}: {' and '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing or empty",
+                f"{self._env}: {' and '.join(missing)} {plural(len(missing), 'is', 'are')} missing or empty",
                 hint=f"if the role exists, add its password; for a new one: "
                 f"printf '\\n%s\\n' {lines} >> {shlex.quote(str(self._env))}",
             )

@@ -4,6 +4,8 @@ from collections.abc import Collection
 from enum import StrEnum
 from typing import NamedTuple
 
+from haop.model.text import plural
+
 
 class Kind(StrEnum):
     """The kinds of Docker resources, with containers last.
@@ -33,5 +35,5 @@ def describe(resources: Collection[DockerResource]) -> str:
     for kind in Kind:
         names = sorted(resource.name for resource in resources if resource.kind is kind)
         if names:
-            groups.append(f"the {kind}{'s' if len(names) > 1 else ''} {', '.join(names)}")
+            groups.append(f"the {plural(len(names), kind)} {', '.join(names)}")
     return " and ".join(groups)

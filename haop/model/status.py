@@ -12,7 +12,7 @@ from haop.model.history import History, most_advanced_first
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
 from haop.model.service import Endpoint, ServiceState, State
-from haop.model.text import size
+from haop.model.text import plural, size
 
 FULL = "53300"  # too_many_connections
 
@@ -297,7 +297,7 @@ def refusal_message(node: Unreachable) -> str:
 def blocked_ports_message(nodes: Sequence[Unreachable]) -> str:
     """Return the message for running servers whose published ports haop cannot reach."""
     names, ports = " and ".join(node.name for node in nodes), ", ".join(str(node.endpoint) for node in nodes)
-    verb = "it is" if len(nodes) == 1 else "they are"
+    verb = plural(len(nodes), "it is", "they are")
     return f"haop cannot see {names}: {verb} running, but not reachable at {ports}"
 
 

@@ -34,6 +34,7 @@ from haop.core.project.audit import audited
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
+from haop.model.text import counted
 from haop.restore.checks import snapshot
 from haop.restore.outcome import Check, Remark, RestoreOutcome, Verdict
 from haop.restore.preflight import Preflight
@@ -162,7 +163,7 @@ class PathRestore:
         return checks.outcome(self._summary(done.files, place.described()), None if checks.is_amiss else step)
 
     def _summary(self, done: RestoredFiles, where: str) -> list[str]:
-        return [f"{self} as {where}", *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else [])]
+        return [f"{self} as {where}", *([counted(done.files, "file")] if done.is_folder else [])]
 
     def _command(self, at: float) -> str:
         """Return this command for the last snapshot that was complete at another time."""

@@ -26,6 +26,7 @@ from haop.model.config.container import NODE
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
+from haop.model.text import plural
 from haop.restore import sequences
 from haop.restore.access import trial
 from haop.restore.cluster import node_to_restore, require_hosts
@@ -294,7 +295,7 @@ def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:
             "restore",
             "up",
         )
-        raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
+        raise Refused(f"{' and '.join(left)} already {plural(len(left), 'has', 'have')} data", hint=hint)
 
 
 @contextmanager

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from haop.backup.files.manifest import Manifest, Mount
+from haop.model.text import counted
 
 UNKNOWN = 0  # in place of a time; then no snapshot may expire
 _LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
@@ -32,7 +33,7 @@ class Contents:
     @property
     def amount(self) -> str:
         """The number of files, in words."""
-        return f"{self.files} file{'s' * (self.files != 1)}" if self.at else "many files"
+        return counted(self.files, "file") if self.at else "many files"
 
     @property
     def loss(self) -> str:

@@ -28,6 +28,7 @@ from haop.cli.dialogue import Terminal
 from haop.core.cluster import command_lock
 from haop.errors import Refused
 from haop.model import saved_text
+from haop.model.text import plural
 
 
 def access(
@@ -106,7 +107,7 @@ def _with_environment(stored: Mapping[str, str], url: str) -> dict[str, str]:
 
 def _missing_error(values: Mapping[str, str], missing: list[str], option: str) -> Refused:
     url = values[STORE]
-    hint = f"export {'these variables' if len(missing) > 1 else 'that variable'}"
+    hint = f"export {plural(len(missing), 'that variable', 'these variables')}"
     if HOST_KEY in missing:
         hint += f" (the host key is what this prints: {' '.join(host_keys.scan_command(url))})"
     elif not (is_sftp(url) or ENDPOINT in values):

@@ -7,7 +7,7 @@ from functools import lru_cache
 from haop.backup.changes.bursts import Routine
 from haop.backup.changes.model import LARGE_OBJECTS, PART_KINDS, Change, Columns, Kind
 from haop.backup.identifiers import format_table_name, quoted
-from haop.model.text import one_line
+from haop.model.text import counted, one_line, plural
 
 _SEPARATE_LINES = 3  # more changes of one sort share a line
 _VERBS = {
@@ -72,7 +72,7 @@ def _verb(change: Change, *, is_shared: bool) -> str:
         return _column_verb(change.columns, is_shared=is_shared)
     if change.rows is None or is_shared:
         return _VERBS[change.kind]
-    rows = "1 row" if change.rows == 1 else f"{change.rows:,} rows"
+    rows = counted(change.rows, "row")
     return f"{_VERBS[change.kind]} {rows} {'into' if change.kind is Kind.INSERTED else 'of'}"
 
 
@@ -86,7 +86,7 @@ def _column_verb(columns: Columns, *, is_shared: bool) -> str:
     if columns.dropped and (is_shared or None in columns.dropped):
         verbs.append("dropped a column" if len(columns.dropped) == 1 and not is_shared else "dropped columns")
     elif names := [quoted(name) for name in columns.dropped if name]:
-        verbs.append(f"dropped the column{'s' * (len(names) > 1)} {', '.join(names)}")
+        verbs.append(f"dropped the {plural(len(names), 'column')} {', '.join(names)}")
     if columns.altered:
         verbs.append("changed other columns" if verbs else "changed the columns")
     if columns.added:
@@ -98,7 +98,7 @@ def _subject(change: Change) -> str:
     if change.kind is Kind.DROPPED_DATABASE:
         return database_name(change.database, change.database_oid)
     if change.table == LARGE_OBJECTS:
-        return "large object" if change.rows == 1 else "large objects"
+        return plural(change.rows, "large object")
     if change.table:
         return _table_name(change.table)
     text = "a table"

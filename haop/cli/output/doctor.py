@@ -15,7 +15,7 @@ from haop.diagnostics.doctor.check import CheckOutcome, Diagnosis
 from haop.diagnostics.doctor.examination import Examination, FixResult
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
-from haop.model.text import one_line
+from haop.model.text import counted, one_line
 
 
 def exit_code(examination: Examination) -> int:
@@ -141,7 +141,7 @@ def _gaps(examination: Examination) -> Iterator[RenderableType]:
         for gap in diagnosis.gaps:
             reasons[gap].append(diagnosis.code)
     for reason, codes in reasons.items():
-        which = ", ".join(codes) if len(codes) <= 4 else _plural(len(codes), "check")
+        which = ", ".join(codes) if len(codes) <= 4 else counted(len(codes), "check")
         yield Text.assemble(f"  {one_line(reason)} ", (f"({which})", "dim"))
 
 
@@ -152,13 +152,9 @@ def _summary(examination: Examination) -> Text:
     incomplete = f"; {len(skipped)} not examined:" if skipped else "; some checks are incomplete:"
     style = "bold red" if errors else "bold yellow" if warnings or skipped else "bold green"
     return Text.assemble(
-        (f"{_plural(errors, 'error')}, {_plural(warnings, 'warning')}", style),
-        f"; {_plural(len(examination.ended(CheckOutcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
+        (f"{counted(errors, 'error')}, {counted(warnings, 'warning')}", style),
+        f"; {counted(len(examination.ended(CheckOutcome.PASSED)), 'check')} passed{incomplete if gaps else ''}",
     )
-
-
-def _plural(count: int, word: str) -> str:
-    return f"{count} {word}{'' if count == 1 else 's'}"
 
 
 def result(examination: Examination, done: Sequence[FixResult]) -> Result:

@@ -10,6 +10,7 @@ from haop.cli.output import Part, styled
 from haop.cli.output.changes import rows_of_columns, table_options
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
+from haop.model.text import counted, plural
 from haop.restore.sql_file import folder_option, psql_command
 from haop.restore.tables.manifest import Item
 from haop.restore.tables.move_back_file import identifier
@@ -57,8 +58,7 @@ def moved(restored: RestoredTables) -> list[str]:
     counts = {table.key: count for table, count in restored.tables}
     subjects = restored.moves.subjects
     lines = [
-        each.former_name
-        + (f" with {counts[each.key]:,} row{'s' * (counts[each.key] != 1)}" if each.key in counts else "")
+        each.former_name + (f" with {counted(counts[each.key], 'row')}" if each.key in counts else "")
         for each in subjects[:_NAMES_SHOWN]
     ]
     return [*lines, *([f"{more} further objects"] if (more := len(subjects) - len(lines)) else [])]
@@ -70,7 +70,7 @@ def returning(restored: RestoredTables) -> str:
     subjects, steps = restored.moves.subjects, restored.move_back.steps
     names = _former_names(subjects, limit=3)
     if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in steps)]:
-        names += f" with {'its' if len(subjects) == 1 else 'their'} {', '.join(kinds)}"
+        names += f" with {plural(len(subjects), 'its', 'their')} {', '.join(kinds)}"
     return names
 
 
@@ -157,9 +157,9 @@ def _beside_originals(
                 for each in lacking
             ),
         ]
-    subjects, is_one = _former_names(restored.moves.subjects, limit=3), len(restored.moves.subjects) == 1
+    subjects, count = _former_names(restored.moves.subjects, limit=3), len(restored.moves.subjects)
     return [
-        f"{subjects} still {'exists' if is_one else 'exist'}, so the copy is only for comparison.",
+        f"{subjects} still {plural(count, 'exists', 'exist')}, so the copy is only for comparison.",
         "Next, undo the commit that changed the rows, which keeps all later work. The list has the command:",
         f"  {_listing_command(project, selection)}",
     ]

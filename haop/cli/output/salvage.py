@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from haop.cli.output import Result
 from haop.core.operations.salvage import LIMIT, DiscardedWal
-from haop.model.text import elapsed, size
+from haop.model.text import counted, elapsed, size
 
 
 def listed(kept: Sequence[DiscardedWal], total: int) -> Result:
@@ -27,4 +27,4 @@ def description(wal: DiscardedWal) -> str:
 
 
 def _count(kept: Sequence[DiscardedWal]) -> str:
-    return f"{len(kept)} folder{'' if len(kept) == 1 else 's'}"
+    return counted(len(kept), "folder")

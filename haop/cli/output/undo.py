@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from haop.backup.changes.model import Kind
 from haop.cli.output import Part, styled
 from haop.errors import Refused
-from haop.model.text import one_line
+from haop.model.text import counted, one_line, plural
 from haop.restore.rows.changes import Action
 from haop.restore.rows.earlier import EarlierUndo
 from haop.restore.rows.file import Undo, progress_made
@@ -27,7 +27,7 @@ _WRITES = (Kind.TRUNCATED, Kind.DELETED, Kind.UPDATED, Kind.INSERTED)
 
 def other_commits(scope: Scope) -> str:
     """Return the sentence that names the commits which would be undone together with the mistake, and their work."""
-    count = f"{scope.other_commits:,} other commit{'s' if scope.other_commits > 1 else ''}"
+    count = counted(scope.other_commits, "other commit")
     sorts = "; ".join(f"{commits.count:,} {_work(kinds)} ({commits})" for kinds, commits in scope.others.items())
     return one_line(f"{count} within {scope.commits} changed {_tables(scope)}, and would be undone there too: {sorts}")
 
@@ -36,7 +36,7 @@ def repairs(scope: Scope) -> list[str]:
     """Return the warning that the commits include haop's own undo, if they do."""
     if not scope.repairs.count:
         return []
-    what = "is haop's own undo" if scope.repairs.count == 1 else "are haop's own undos"
+    what = plural(scope.repairs.count, "is haop's own undo", "are haop's own undos")
     return [f"{scope.repairs} {what}, and undoing an undo brings the earlier mistake back"]
 
 
@@ -103,11 +103,7 @@ def _effects(work: Work, undo: Undo) -> list[str]:
         counts[each.table.root_name(work.tables)].update(each.counts)
     lines = []
     for name, found in sorted(counts.items()):
-        parts = (
-            f"{verb} {found[action]:,} row{'s' * (found[action] > 1)}"
-            for action, verb in _VERBS.items()
-            if found[action]
-        )
+        parts = (f"{verb} {counted(found[action], 'row')}" for action, verb in _VERBS.items() if found[action])
         lines.append(one_line(f"  {name}: {', '.join(parts)}"))
     return lines
 

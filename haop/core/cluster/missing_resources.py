@@ -9,6 +9,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
+from haop.model.text import plural
 
 _OF_A_SERVICE = {"unreachable", "fenced", "cut-off", "not-streaming", "addon-down", "host-service-down"}
 _GUARD = "guard"
@@ -29,7 +30,7 @@ def explained(
     if not missing:
         return findings
     resources = {resource for each in missing.values() for resource in each}
-    cause = f"{describe(resources)} {'are' if len(resources) > 1 else 'is'} missing"
+    cause = f"{describe(resources)} {plural(len(resources), 'is', 'are')} missing"
     effects = [each for each in findings if _is_effect(spec, each, missing)]
     if not effects:
         return [_note(cause, resources), *findings]

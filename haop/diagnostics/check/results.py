@@ -10,6 +10,7 @@ from typing import Self, TypeAlias
 from haop.agent import maintenance
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
+from haop.model.text import counted
 
 _MAX_NAMES = 8  # the most tables that one row lists
 
@@ -202,25 +203,17 @@ def judge_tables(
 
 def _compared(primary: str, on_primary: Contents, on_standby: Contents) -> tuple[Outcome, str]:
     if on_primary.rows != on_standby.rows:
-        return Outcome.DIFFERENT, f"{_rows(on_standby.rows)}, but {on_primary.rows} on {primary}"
+        return Outcome.DIFFERENT, f"{counted(on_standby.rows, 'row')}, but {on_primary.rows} on {primary}"
     if on_primary != on_standby:
-        return Outcome.DIFFERENT, f"{_rows(on_standby.rows)} as on {primary}, but the contents differ"
+        return Outcome.DIFFERENT, f"{counted(on_standby.rows, 'row')} as on {primary}, but the contents differ"
     return Outcome.OK, ""
 
 
 def _summary(primary: str, equal: Sequence[Reading]) -> str:
     contents = [answer for one in equal if isinstance(answer := one.answers[primary], Contents)]
-    return f"{_counted(len(equal), 'table')}, {_rows(sum(one.rows for one in contents))} as on {primary}"
+    return f"{counted(len(equal), 'table')}, {counted(sum(one.rows for one in contents), 'row')} as on {primary}"
 
 
 def _listed(names: Sequence[str]) -> str:
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     return ", ".join(names[:_MAX_NAMES]) + more
-
-
-def _rows(count: int) -> str:
-    return _counted(count, "row")
-
-
-def _counted(count: int, word: str) -> str:
-    return f"{count} {word}{'' if count == 1 else 's'}"

@@ -12,7 +12,7 @@ from haop.backup.files.manifest import Manifest
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
 from haop.model.application_report import Image
-from haop.model.text import elapsed_seconds
+from haop.model.text import elapsed_seconds, plural
 from haop.restore import compose_service
 from haop.restore.checks import versions
 from haop.restore.checks.snapshot import file_command
@@ -157,7 +157,7 @@ def _crossing_time(recovery: Recovery) -> float | None:
 
 
 def _deployment(deployed: Sequence[Version], verb: str, when: str = "after") -> str:
-    subject = f"{', '.join(version.service for version in deployed)} {'was' if len(deployed) == 1 else 'were'}"
+    subject = f"{', '.join(version.service for version in deployed)} {plural(len(deployed), 'was', 'were')}"
     return f"{subject} {verb} at {moment(max(version.created_at or 0 for version in deployed))}, {when} the target"
 
 

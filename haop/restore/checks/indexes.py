@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from haop.backup.index_repair import BrokenIndex, IndexRepair
 from haop.errors import HaopError
 from haop.model.hint import superuser_sql
-from haop.model.text import abridged_list
+from haop.model.text import abridged_list, counted
 from haop.restore.outcome import Remark, Verdict
 
 
@@ -38,7 +38,7 @@ def _require_examined(repair: IndexRepair) -> None:
 
 
 def _rebuilt(names: Sequence[str]) -> str:
-    return f"rebuilt {len(names)} index{'es' * (len(names) > 1)}: {abridged_list(names, len(names))}"
+    return f"rebuilt {counted(len(names), 'index', 'indexes')}: {abridged_list(names, len(names))}"
 
 
 def _broken(index: BrokenIndex) -> Remark:

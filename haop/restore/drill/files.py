@@ -21,7 +21,7 @@ from haop.backup.files.task import Task
 from haop.clients.docker import file_workers, volumes
 from haop.core.state.record import converted
 from haop.guard import config as guard
-from haop.model.text import abridged_list
+from haop.model.text import abridged_list, counted
 from haop.restore.drill import files_worker, store
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
 from haop.restore.drill.scratch import Needs, Scratch
@@ -222,7 +222,7 @@ def _file_problems(found: Compared, manifest: Manifest) -> Iterator[str]:
         yield f"files have another content in the snapshot than in production: {_named(found.different, manifest)}"
     for mount in manifest.mounts:
         if mount.is_data and (count := found.emptied.get(mount.path)):
-            yield f"{mount.name} is empty in production, and has {count} file{'s' * (count != 1)} in the snapshot"
+            yield f"{mount.name} is empty in production, and has {counted(count, 'file')} in the snapshot"
 
 
 def _lacks(

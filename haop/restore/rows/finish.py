@@ -11,7 +11,7 @@ from haop.backup.identifiers import format_table_name
 from haop.core.cluster import Cluster
 from haop.core.project.audit import audited
 from haop.errors import HaopError
-from haop.model.text import abridged_list, one_line
+from haop.model.text import abridged_list, counted, one_line
 from haop.restore import apply
 from haop.restore.apply import Applied
 from haop.restore.outcome import Remark, Verdict
@@ -142,7 +142,7 @@ def _reasons(work: Work, undo: Undo, summaries: Mapping[str, Any]) -> str:
     for changes in undo.changes:
         for reason, count in summaries.get(f"{changes.stem}_conflicts", {}).get("reasons", {}).items():
             rows[changes.table.root_name(work.tables), reason] += count
-    texts = [f"{count:,} row{'s' * (count > 1)} of {name} ({reason})" for (name, reason), count in rows.most_common()]
+    texts = [f"{counted(count, 'row')} of {name} ({reason})" for (name, reason), count in rows.most_common()]
     return one_line(abridged_list(texts[:_NAMED], len(texts)))
 
 

@@ -13,6 +13,7 @@ from haop.backup.changes import listing
 from haop.backup.changes.model import LARGE_OBJECTS, Change, Kind, Query, by_commit
 from haop.backup.commit import Commit, CommitRange
 from haop.core.cluster import Cluster
+from haop.model.text import counted
 from haop.restore.outcome import Remark, Verdict
 from haop.restore.rows.work import Work, name_of, named
 from haop.system.progress import Progress
@@ -36,9 +37,9 @@ class Nearby:
     def remarks(self, work: Work) -> Iterator[Remark]:
         """Yield the sentences that name these commits, with the commands that take them back."""
         if self.commits:
-            rows = ", ".join(f"{n:,} row{'s' * (n > 1)} of {name}" for name, n in sorted(self.rows.items()))
+            rows = ", ".join(f"{counted(n, 'row')} of {name}" for name, n in sorted(self.rows.items()))
             message = (
-                f"in the same seconds, {self.count:,} other commit{'s' * (self.count > 1)} deleted {rows}; "
+                f"in the same seconds, {counted(self.count, 'other commit')} deleted {rows}; "
                 "those rows may belong to the mistake, and do not return"
             )
             tables = (word for name in self.tables for word in ("--table", name))

@@ -12,7 +12,7 @@ from pathlib import Path
 from haop.application import disk_space
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.errors import HaopError
-from haop.model.text import size
+from haop.model.text import counted, size
 from haop.steps.file_sync import compose_files, rsync, sqlite_files
 from haop.steps.file_sync.changes import Change, Fate, batches, parent_folders
 from haop.steps.file_sync.checksums import ChecksumCandidates
@@ -129,7 +129,7 @@ class MountSync:
             self._replace([each for each in changes if each.entry.path not in done], client, manifest)
         manifest.commit()
         if missing := self._fetch_sparse(refused, client, manifest):
-            files = "1 file" if len(missing) == 1 else f"{len(missing)} files"
+            files = counted(len(missing), "file")
             needed = size(sum(each.entry.size + each.present_size for each in missing))
             raise disk_space.NoRoom(f"{files} of {needed} would take the disk's reserve for the database")
 

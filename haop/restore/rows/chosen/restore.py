@@ -19,6 +19,7 @@ from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
+from haop.model.text import plural
 from haop.restore.checks import deployment, room, snapshot
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
@@ -265,7 +266,7 @@ class Planner:
         for state in reversed(states):
             time = state.journal.first_after(state.position).time.astimezone().isoformat(" ", "milliseconds")
             moments.append(f"{time} (commit {self._first_commit(state)})")
-        return f"the state{'s' * (len(states) > 1)} before {', '.join(moments)}"
+        return f"the {plural(len(states), 'state')} before {', '.join(moments)}"
 
     def _work(self, state: State, entries: Collection[Entry]) -> Work:
         chosen = [table for table in state.tables.values() if table.is_chosen]

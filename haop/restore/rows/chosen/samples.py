@@ -4,7 +4,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from haop.model.text import one_line, shortened
+from haop.model.text import counted, one_line, shortened
 from haop.restore.rows.chosen import primary
 from haop.restore.rows.chosen.journal import Version
 from haop.restore.rows.chosen.pairs import Pair
@@ -45,7 +45,7 @@ def lines(entries: Iterable[Entry]) -> Iterator[str]:
     for entry in entries:
         by_table[entry.pair.shape.then.root_name].append(entry)
     for name, rows in by_table.items():
-        yield one_line(f"{name}, {len(rows):,} row{'s' * (len(rows) > 1)}:")
+        yield one_line(f"{name}, {counted(len(rows), 'row')}:")
         rows.sort(key=lambda each: not _is_taken(each))
         for entry in rows[:_ROWS]:
             yield from (f"  {one_line(line)}" for line in _row(entry))
