@@ -7,6 +7,7 @@ Needs root and Docker on this machine's kernel; for an adopted stack also git's 
     commands  `adopt` with backups; then `up`, `doctor` and `status`
     kill      the write gap of a SIGKILL, beside repmgr
     protect   the page, pgbench and memory of a protected container, beside a plain one; only with this checkout
+    release   `status` and the write gap of a SIGKILL, local and on Compose, beside the last release; only printed
 """
 
 import argparse
@@ -22,16 +23,17 @@ from functools import partial
 from itertools import product
 from pathlib import Path
 
-from benchmarks import failover, stack
+from benchmarks import failover, stack, timing
 from benchmarks.admin_page import Site, relative_rate
 from benchmarks.figures import record
-from benchmarks.haop_side import RUNTIMES, haop_side
+from benchmarks.haop_side import RUNTIMES, haop, haop_side
 from benchmarks.stack import Stack
-from benchmarks.timing import HAOP, in_turn, paired_ratio
+from benchmarks.timing import HAOP, in_turn, paired_ratio, ratio
 from tests import support
 from tests.releases import versions
 
 _ADOPTIONS, _COMMANDS, _KILLS = 3, 7, 9
+_STATUS_RUNS_PER_KILL = 3
 _SETTLE_SECONDS = 15
 _QUIET_SECONDS, _IDLE_SECONDS = 20, 60
 _PAGE_ROUNDS, _READ_ROUNDS, _WRITE_ROUNDS = 60, 56, 24  # the targets of the first two leave only 3 %
@@ -41,10 +43,12 @@ Versions = Mapping[str, Sequence[str]]  # haop's command, by column
 
 
 def main() -> None:
-    parts = {"stack": beside_plain, "commands": commands, "kill": kill}
+    parts = {"stack": beside_plain, "commands": commands, "kill": kill, "release": beside_release}
     parser = argparse.ArgumentParser()
     parser.add_argument("--parts", nargs="+", choices=[*parts, "protect"], default=[*parts, "protect"])
+    parser.add_argument("--rounds", type=int, default=_KILLS, help="the kills of each side in the part `release`")
     options = parser.parse_args()
+    parts["release"] = partial(beside_release, rounds=options.rounds)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
     if "protect" in options.parts:
         protected_beside_plain()
@@ -57,8 +61,7 @@ def main() -> None:
 
 
 def show(row: str, cells: Mapping[str, float]) -> None:
-    ratio = f"{cells['checkout'] / cells['release']:.2f}"
-    print(row, dict(cells), ratio, flush=True)
+    print(row, dict(cells), f"{cells['checkout'] / cells['release']:.2f}", flush=True)
     record("costs", "checkout", {row: cells["checkout"]})
 
 
@@ -186,6 +189,33 @@ def kill(sides: Versions) -> None:
     medians = {name: statistics.median(values) for name, values in gaps.items()}
     for runtime in RUNTIMES:
         show(f"kill-{runtime}", {column: medians[f"{runtime} {column}"] / medians["repmgr"] for column in sides})
+
+
+def beside_release(sides: Versions, rounds: int = _KILLS) -> None:
+    """Each version has a cluster and a guard of its own, and the two take turns."""
+    for runtime in RUNTIMES:
+        openers = {column: partial(haop_side, runtime, command=sides[column], name=column) for column in sides}
+        with support.folder() as folder, ExitStack() as clusters:
+            roots = {column: clusters.enter_context(openers[column](folder)).cluster.project.root for column in sides}
+            timed = {column: partial(_status_seconds, roots[column], sides[column]) for column in sides}
+            seconds = in_turn(timed, _STATUS_RUNS_PER_KILL * rounds)
+        ratio(f"of status, {runtime}", seconds["checkout"], seconds["release"], 1.1)
+        gaps: dict[str, list[float]] = {column: [] for column in sides}
+        for column, run in zip([*sides] * rounds, failover.measured(openers, ["kill"] * rounds), strict=True):
+            if not run.seen:
+                raise SystemExit(f"{runtime} {column}: {run.failed}")
+            gaps[column].append(run.seen.write_gap)
+        for column in sides:
+            timing.show(column, gaps[column])
+        ratio(
+            f"of the write gap, {runtime}", statistics.median(gaps["checkout"]), statistics.median(gaps["release"]), 1
+        )
+
+
+def _status_seconds(root: Path, command: Sequence[str]) -> float:
+    begun = time.perf_counter()
+    haop(root, "status", command=command)
+    return time.perf_counter() - begun
 
 
 if __name__ == "__main__":
