@@ -1,7 +1,7 @@
 """Takes a cluster that has data back to an earlier state, and keeps its present data."""
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 
 from haop.backup import repository
@@ -12,29 +12,33 @@ from haop.core.cluster.feature import prepare_replacement
 from haop.core.engines.base import Distributed
 from haop.core.engines.nodes import observe_after_stall
 from haop.core.operations import declared, outage, status, up, up_steps
-from haop.core.project import guard_hold
+from haop.core.project import Project, guard_hold
 from haop.core.project.audit import audited
 from haop.core.state.records import pairing, replacement
+from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.restore import application, old_data, sequences
+from haop.restore import application, install, old_data, sequences
 from haop.restore.access import trial
 from haop.restore.access.review import Review
-from haop.restore.install import Destination, install, report_remarks, report_unlogged
+from haop.restore.install import Destination, report_remarks, report_unlogged
 from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
-from haop.restore.request import ClusterRequest
+from haop.restore.request import ClusterRequest, Source
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
+
+COMMAND = "restore"  # The record of the replacement has this name.
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
     """The plan of a restore."""
 
+    source: Source
     recovery: Recovery
     node: str  # the primary with the restored data
     follower: str | None = None  # on another machine
@@ -84,7 +88,7 @@ def plan(cluster: Cluster, request: ClusterRequest, checks: Preflight, operator:
     checks.check_plan(cluster, recovery, node)
     if request.dry_run:  # the restore itself compares the data that it recovers, before it stops a server
         checks.run(Check.ACCESS, lambda: Review(cluster, recovery).of_plan(operator))
-    planned = Plan(recovery, node, pairing.follower_of(cluster.project.records))
+    planned = Plan(source, recovery, node, pairing.follower_of(cluster.project.records))
     return _with_sequences(cluster, planned, request, operator)
 
 
@@ -106,7 +110,14 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
     checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
     if before and assessment.status.primary:
         application.verify(before, checks, operator)
+    BEGUN_RESTORE.remove(cluster.project)
     return assessment
+
+
+def is_interrupted(project: Project) -> bool:
+    """Return whether an earlier call has begun to replace the data, and has not started the cluster to its end."""
+    record = replacement.pending(project)
+    return bool(record and record.is_interrupted and record.by in {COMMAND, replacement.FROM_BACKUP})
 
 
 def _with_sequences(cluster: Cluster, planned: Plan, request: ClusterRequest, operator: Operator) -> Plan:
@@ -175,16 +186,19 @@ class ClusterRestore:
             recovery.repository = replace(recovery.repository, highest=highest)
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
             note = repository.restore_note(before, end, before.writer)
-
-            def switch() -> AbstractContextManager[str]:
-                outcome.detail = recovery.choice.summary
-                hold.enter_context(guard_hold.hold_until_primary(cluster.project))
-                return self._switching(highest, watch)
-
             destination = Destination(
-                cluster=cluster, node=node, note=note, command="restore", skips_ids=self._plan.skips_ids
+                cluster=cluster,
+                node=node,
+                source=self._plan.source,
+                note=note,
+                command=COMMAND,
+                skips_ids=self._plan.skips_ids,
             )
-            self.moved = install(recovery, destination, self._checks, self._progress, switch=switch)
+            install.stage(recovery, destination, self._checks, self._progress)
+            outcome.detail = recovery.choice.summary
+            hold.enter_context(guard_hold.hold_until_primary(cluster.project))
+            with self._switching(highest, watch) as primary:
+                self.moved = install.activate(destination, self._checks, primary)
             self._record_undone_time(before.timeline)
             assessment = up.up(cluster, self._progress, consent)
             if (now := assessment.status.primary) and now.name in self._lost:

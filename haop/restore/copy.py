@@ -5,7 +5,7 @@ Its `haop.toml` and `.env` never name the repository, the store or a notificatio
 
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -21,14 +21,16 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down, init, placement, render, up
 from haop.core.operations.apply import apply
 from haop.core.operations.init import InitOptions
-from haop.core.project import CONFIG, ENV, differences, env_file, locks, rendering, toml_text
+from haop.core.project import CONFIG, ENV, differences, env_file, load_folder, locks, rendering, toml_text
+from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.core.state.records.runtimes import SERVICE_SECRETS
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
-from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
-from haop.restore.nodes import Restored
+from haop.restore import install
+from haop.restore.install import Destination, note_of_new_cluster, report_remarks, report_unlogged
+from haop.restore.nodes import Restored, are_lost
 from haop.restore.origin import Origin
 from haop.restore.preflight import Preflight
 from haop.restore.request import CopyRequest
@@ -51,7 +53,12 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     Raises:
         HaopError: the restore failed or was refused; the new project is removed, unless only its start failed.
     """
-    cluster, recovery = _create(source, request, checks, operator)
+    begun = _interrupted_copy(request)
+    if begun and (record := BEGUN_RESTORE.read(begun.project)) and record.has_data:
+        operator.caution("an earlier call has restored the data; they are started")
+        cluster, recovery = begun, None
+    else:
+        cluster, recovery = _activate(source, request, begun, checks, operator)
     operator.remark(f"the copy differs from {source.project.root}:")
     for difference in differences.between(source.project, cluster.project, {}):
         operator.remark(f"  {difference}")
@@ -59,19 +66,38 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
         assessment = up.up(cluster, operator, lambda _: True)
     vacuum.rebuild_visibility_maps(cluster, operator)
     report_unlogged(cluster, "in the copy", checks, operator)
-    report_remarks(recovery, checks, operator)
+    if recovery:
+        report_remarks(recovery, checks, operator)
+    else:
+        checks.resumed(assessment.findings)
     if servers := _foreign_servers(cluster):
         operator.warn(
             f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
             "before you use the copy, give these servers another address there, with ALTER SERVER",
         )
     checks.note(f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes")
+    BEGUN_RESTORE.remove(cluster.project)
     return Restored(cluster, assessment, recovery)
 
 
-def _create(source: Cluster, request: CopyRequest, checks: Preflight, operator: Operator) -> tuple[Cluster, Recovery]:
+def _interrupted_copy(request: CopyRequest) -> Cluster | None:
+    """Return the cluster that a killed call with this target has left in the folder, unless it has other data."""
+    if not (request.folder / CONFIG).is_file():
+        return None
+    with suppress(HaopError):  # The folder is then refused as one that is not empty.
+        cluster = Cluster.of(load_folder(request.folder.resolve()))
+        begun = install.earlier_call(cluster.project, request.source)
+        if begun and (begun.has_data or are_lost(cluster)):
+            return cluster
+    return None
+
+
+def _activate(
+    source: Cluster, request: CopyRequest, begun: Cluster | None, checks: Preflight, operator: Operator
+) -> tuple[Cluster, Recovery]:
+    """Write the project unless it is `begun`; then choose a backup, check it, stage it and activate it."""
     offsite = _reads_store(source, request)
-    with _new_project(source, request) as cluster:
+    with nullcontext(begun) if begun else _new_project(source, request) as cluster:
         node = cluster.project.spec.nodes[0].name
         try:
             cluster.runtime.check(cluster.settings())
@@ -87,7 +113,9 @@ def _create(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
             checks.check_plan(cluster, recovery, node)
             checks.confirm()
             note = note_of_new_cluster(recovery, is_copy=True)
-            install(recovery, Destination(cluster=cluster, node=node, note=note, command=None), checks, operator)
+            destination = Destination(cluster=cluster, node=node, source=request.source, note=note, command=None)
+            install.stage(recovery, destination, checks, operator)
+            install.activate(destination, checks)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery
@@ -134,6 +162,7 @@ def _new_project(source: Cluster, request: CopyRequest) -> Iterator[Cluster]:
     cluster = Cluster.of(init.write_project(folder, _files(source, folder, request)))
     try:
         cluster = placement.for_render(cluster)
+        install.record_begin(cluster.project, request.source, has_data=False)
         yield cluster
     except BaseException:
         with tolerated("services or data of the unfinished copy may be left"):
@@ -258,7 +287,7 @@ def _from_store(source: Cluster, cluster: Cluster, time: datetime | None, progre
     """Fetch into a temporary repository. It stays marked as being fetched, so nothing is uploaded from it."""
     offsite, fetched = source.project.spec.sidecars[Offsite.name], FETCHED_BACKUPS.path(cluster.project)
     assert isinstance(offsite, Offsite)
-    fetched.mkdir(parents=True)
+    fetched.mkdir(parents=True, exist_ok=True)
     reader = _with_sidecars(source, cluster, Archive(repository=str(fetched), times=(), keep_seconds=None), offsite)
     services, store = reader.services(), OffsiteStore.of(reader, time)
     try:

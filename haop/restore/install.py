@@ -1,21 +1,29 @@
-"""Makes a recovered backup the data of a cluster. Every restore of a whole cluster does that here."""
+"""The steps that every restore of a whole cluster shares: stage a backup beside the data, and activate it."""
 
 import secrets
-from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from haop.addons.unreplicated import unlogged
 from haop.backup import repository
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.operations.status import Assessment
+from haop.core.project import Project
 from haop.core.state.records import replacement
+from haop.core.state.records.begun_restore import BEGUN_RESTORE, BegunRestore
 from haop.restore import sequences
+from haop.restore.access import trial
 from haop.restore.access.records import DUE_PASSWORDS
+from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
+from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
+
+EARLIER_DATA = "the data of the earlier call"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,42 +32,66 @@ class Destination:
 
     cluster: Cluster
     node: str
+    source: Source  # as the command line names it
     note: str  # for the history file of the new timeline
     # The command whose post-restore tasks `haop up` then does. None for a copy, which continues no cluster.
     command: str | None
     skips_ids: bool = False
 
 
-def install(
-    recovery: Recovery,
-    destination: Destination,
-    checks: Preflight,
-    progress: Progress,
-    *,
-    switch: Callable[[], AbstractContextManager[str | None]] = nullcontext,
-) -> tuple[str, str] | None:
-    """Recover a backup beside the node's data, check it, and stop the nodes so that they next start on it.
-
-    The cluster is unchanged until `switch` is entered. That context surrounds the stop, and may yield the primary
-    whose data are kept.
-
-    Returns:
-        The node and the folder that keep the former data, if the engine has moved them already.
+def stage(recovery: Recovery, destination: Destination, checks: Preflight, progress: Progress) -> None:
+    """Recover a backup beside the node's data, and check the result. This changes nothing that runs.
 
     Raises:
         Refused: the recovered data fail a check.
     """
     cluster, node = destination.cluster, destination.node
-    engine = cluster.restorable()
+    cluster.restorable()
     recovery.stage(node, progress, "primary" if destination.command else "separate", destination.note)
     checks.check_recovered(recovery)
     if destination.skips_ids and recovery.has_sequences:
         sequences.skip_ahead(cluster, node, progress)
-    with switch() as primary:
-        if destination.command:
-            DUE_PASSWORDS.write(cluster.project, checks.due_passwords or None)
-            replacement.begin(cluster.project, destination.command, are_older=True)
-        return engine.activate_restored_data(node, primary or node)
+
+
+def activate(destination: Destination, checks: Preflight, primary: str | None = None) -> tuple[str, str] | None:
+    """Stop the nodes so that they next start on the staged data. The data of `primary` are kept.
+
+    Returns:
+        The node and the folder that keep the former data, if the engine has moved them already.
+    """
+    cluster, node = destination.cluster, destination.node
+    record_begin(cluster.project, destination.source, has_data=False)
+    if destination.command:
+        DUE_PASSWORDS.write(cluster.project, checks.due_passwords or None)
+        replacement.begin(cluster.project, destination.command, are_older=True)
+    moved = cluster.restorable().activate_restored_data(node, primary or node)
+    record_begin(cluster.project, destination.source, has_data=True)
+    return moved
+
+
+def record_begin(project: Project, source: Source, *, has_data: bool) -> None:
+    """Record how far the restore of this source has come, for a call that repeats it."""
+    BEGUN_RESTORE.write(project, BegunRestore(target=_target_of(source), lineage=source.lineage, has_data=has_data))
+
+
+def earlier_call(project: Project, source: Source) -> BegunRestore | None:
+    """Return the record of an unfinished restore of this source. That call may have asked for the lineage."""
+    begun = BEGUN_RESTORE.read_if_intact(project)
+    return begun if begun and begun.target == _target_of(source) and source.lineage in {None, begun.lineage} else None
+
+
+def _target_of(source: Source) -> str:
+    return repr((source.target, source.store_time))
+
+
+def start_earlier_data(cluster: Cluster, checks: Preflight, operator: Operator) -> Assessment:
+    """Start and verify the data that an interrupted call has activated. Return the cluster's status."""
+    operator.caution("an earlier call has restored the data, to its own target; they are started")
+    assessment = up.up(cluster, operator, lambda _plan: True)
+    checks.resumed(assessment.findings)
+    checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
+    BEGUN_RESTORE.remove(cluster.project)
+    return assessment
 
 
 def report_remarks(recovery: Recovery, checks: Preflight, operator: Operator, *, shown: Collection[str] = ()) -> None:

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -21,17 +21,18 @@ from haop.core.operations.status import Assessment
 from haop.core.project import locks
 from haop.core.project.audit import audited
 from haop.core.state.records import replacement
+from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.text import plural
-from haop.restore import sequences
+from haop.restore import install, sequences
 from haop.restore.access import trial
 from haop.restore.cluster import node_to_restore, require_hosts
 from haop.restore.early_unpack import EarlyUnpack
-from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
+from haop.restore.install import Destination, note_of_new_cluster, report_remarks, report_unlogged
 from haop.restore.origin import Origin, local_lineages, preview
 from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
@@ -46,14 +47,13 @@ WRITABLE = "the database takes writes: the application need not wait for the rem
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Hooks:
-    """What the restore of a lost machine adds to that of its nodes."""
+class Activated:
+    """A cluster whose first node next starts on restored data."""
 
-    is_for_store: bool = False  # the source's lineage and time mean nothing if a repository has the backups
-    # Adapts a configuration that haop has written to the restored data. The user's own is compared with the store's.
-    fit: Callable[[Cluster, Recovery], Cluster] | None = None
-    after_recovery: Callable[[Recovery], None] = lambda _: None
-    start_application: Callable[[Cluster], None] | None = None  # once the database takes writes
+    cluster: Cluster
+    recovery: Recovery
+    origin: Origin
+    accepts_loss: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Restored:
 
     cluster: Cluster
     assessment: Assessment
-    recovery: Recovery
+    recovery: Recovery | None  # None: an earlier call has recovered the data
 
 
 def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None:
@@ -134,8 +134,18 @@ def plan(cluster: Cluster, request: NodesRequest, operator: Operator) -> tuple[N
     return replace(request, source=source), lines
 
 
-def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, hooks: Hooks) -> Restored:
-    """Restore a backup onto the first node, and start the cluster.
+def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator) -> Restored:
+    """Restore a backup onto the first node, and start the cluster."""
+    data = activate(cluster, request, checks, operator, compares_config=True)
+    assessment = start(data, operator, on_writable=partial(announce_writable, checks, operator))
+    verify(data, checks, operator)
+    return Restored(data.cluster, assessment, data.recovery)
+
+
+def activate(
+    cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, *, compares_config: bool
+) -> Activated:
+    """Choose a backup, check it, stage it and activate it. `compares_config`: compare `haop.toml` with the store's.
 
     Raises:
         Refused: a node has data, another cluster uses the repository, or the target cannot be reached.
@@ -143,72 +153,63 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
     for feature in features(cluster.deployment):
         feature.before_up_from_backup(cluster, operator)
     cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
-    recovery, origin = _restore_first_node(cluster, request, checks, operator, hooks)
-    if hooks.fit:
-        cluster = hooks.fit(cluster, recovery)
-    else:
-        with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
-            outdated_files.warn(cluster.project, origin.configuration(), operator)
-    report_remarks(recovery, checks, operator)
-    hooks.after_recovery(recovery)
-    if recovery.has_sequences:
-        checks.note(sequences.SKIPPED if request.skips_ids else sequences.REISSUED)
-
-    def announce(_: Cluster) -> None:
-        if checks.is_safe_to_start:
-            operator.remark(WRITABLE)
-
-    assessment = up.up(
-        cluster,
-        operator,
-        operator.consent,
-        accept_loss=request.source.accept_loss,
-        on_writable=hooks.start_application or announce,
-    )
-    if problem := origin.fetch_rest():
-        operator.warn(problem, "they are still there: haop backup list --offsite")
-    report_unlogged(cluster, "after a restore", checks, operator)
-    checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
-    return Restored(cluster, assessment, recovery)
-
-
-def _restore_first_node(
-    cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, hooks: Hooks
-) -> tuple[Recovery, Origin]:
     services = BackupService.all_of(cluster, running=False)
     _prepare(cluster, request.source, operator)
     with _services_stopped_on_error(cluster):
         service = _best_service(services, request.source.target)
     node = node_to_restore(service, cluster.project.spec.nodes[0].name)
     with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
-        store, source = _start_reading(service, request.source, is_for_store=hooks.is_for_store)
+        store, source = _start_reading(service, request.source, is_for_store=request.is_for_store)
         early = EarlyUnpack(service, node)
         origin = Origin(service, store, operator, early)
-        with _with_offsite_hint(cluster, offered=store is None), ExitStack() as until_switch:
+        with _with_offsite_hint(cluster, offered=store is None):
             with early.discarded_on_error():
                 recovery = origin.recovery(source)
                 checks.check_plan(cluster, recovery, node)
                 checks.confirm()
-            if not hooks.fit:
+            if compares_config:
                 origin.begin_configuration()
-            until_switch.enter_context(alongside(partial(_prepare_start, cluster)))
-
-            @contextmanager
-            def switch() -> Iterator[None]:
-                until_switch.close()
-                outcome.detail = recovery.choice.summary
-                service.run("restored")
-                yield
-
             destination = Destination(
                 cluster=cluster,
                 node=node,
+                source=request.source,
                 note=note_of_new_cluster(recovery),
                 command=replacement.FROM_BACKUP,
                 skips_ids=request.skips_ids,
             )
-            install(recovery, destination, checks, operator, switch=switch)
-    return recovery, origin
+            with alongside(partial(_prepare_start, cluster)):
+                install.stage(recovery, destination, checks, operator)
+            outcome.detail = recovery.choice.summary
+            service.run("restored")
+            install.activate(destination, checks)
+    if compares_config:
+        with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
+            outdated_files.warn(cluster.project, origin.configuration(), operator)
+    report_remarks(recovery, checks, operator)
+    if recovery.has_sequences:
+        checks.note(sequences.SKIPPED if request.skips_ids else sequences.REISSUED)
+    return Activated(cluster=cluster, recovery=recovery, origin=origin, accepts_loss=request.source.accept_loss)
+
+
+def start(data: Activated, operator: Operator, *, on_writable: Callable[[Cluster], None]) -> Assessment:
+    """Start the cluster, and fetch the older backups. `on_writable` is called before the standbys are cloned."""
+    assessment = up.up(data.cluster, operator, operator.consent, accept_loss=data.accepts_loss, on_writable=on_writable)
+    if problem := data.origin.fetch_rest():
+        operator.warn(problem, "they are still there: haop backup list --offsite")
+    return assessment
+
+
+def announce_writable(checks: Preflight, operator: Operator, _cluster: Cluster) -> None:
+    """Tell the operator that the application may start, unless a check has found a reason against that."""
+    if checks.is_safe_to_start:
+        operator.remark(WRITABLE)
+
+
+def verify(data: Activated, checks: Preflight, operator: Operator) -> None:
+    """Report what the running cluster lacks, and try the application's login."""
+    report_unlogged(data.cluster, "after a restore", checks, operator)
+    checks.run(Check.LOGIN, lambda: trial.of_application(data.cluster, operator))
+    BEGUN_RESTORE.remove(data.cluster.project)
 
 
 def _prepare(cluster: Cluster, source: Source, operator: Operator) -> None:

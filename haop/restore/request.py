@@ -98,6 +98,7 @@ class NodesRequest(_Request):
 
     source: Source
     skips_ids: bool
+    is_for_store: bool = False  # The source's lineage and time then mean nothing if a repository has the backups.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations.down import down
 from haop.system.waiting import wait_until
 from tests import support
-from tests.backup.support import archived, await_archived, take_backup, write
+from tests.backup.support import archived, await_archived, cleaned_up, take_backup, write
 from tests.backup.support import rows as rows_of
 from tests.failure_points import interrupt, when_unlocked
 from tests.findings import assert_outcome, backup_disk
@@ -66,6 +66,38 @@ def test_hints_create_no_empty_cluster_after_a_killed_restore_of_lost_nodes(shar
     interrupt((*where, "restore", "cluster", "--yes"), "after haop.core.state.records.replacement.begin")
     assert follow_hints(shared.project.root)[-1] == "restore cluster --yes"
     assert rows_of(shared) == before
+
+
+@pytest.mark.parametrize(
+    "point",
+    [
+        "after haop.restore.install.stage",
+        "after haop.core.state.records.replacement.begin",
+        "after haop.restore.install.activate",
+        "before haop.core.operations.post_restore.complete",
+    ],
+)
+def test_repeated_restore_goes_on_after_a_kill(shared, haop, point):
+    where, name = ("-C", str(shared.project.root)), point.rpartition(".")[2]
+    before = rows_of(shared)
+    assert haop(*where, "restore-point", name).code == 0
+    write(shared, 9000, 9001)
+    command = (*where, "restore", "cluster", "--to-name", name, "--yes")
+    interrupt(command, point)
+    assert_outcome(when_unlocked(haop, *command), shared, backup_disk(shared))
+    assert rows_of(shared) == before
+    await_archived(shared)
+
+
+@pytest.mark.parametrize("point", ["before haop.restore.install.activate", "after haop.restore.install.activate"])
+def test_repeated_copy_goes_on_after_a_kill(shared, haop, folder, point):
+    await_archived(shared)
+    command = ("-C", str(shared.project.root), "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
+    interrupt(command, point)
+    with cleaned_up(folder / "staging") as staging:
+        done = haop(*command)
+        assert (done.code, rows_of(staging)) == (0, rows_of(shared)), done
+        assert "is not an empty folder" in haop(*command).err
 
 
 def interrupt_and_recover(cluster, haop, command, at, *, meanwhile=lambda: None, **how):

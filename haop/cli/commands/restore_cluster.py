@@ -11,14 +11,13 @@ from haop.cli.output import cluster as results
 from haop.cli.output import outcome as screens
 from haop.cli.policy import Policy
 from haop.core.cluster import Cluster
-from haop.core.operations import desired_configuration, heal
+from haop.core.operations import desired_configuration, heal, up
 from haop.core.operations.status import Assessment
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.restore import backup_script, nodes
+from haop.restore import backup_script, install, nodes
 from haop.restore import cluster as whole
 from haop.restore import copy as staging
-from haop.restore.install import summary
 from haop.restore.outcome import Kind
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
@@ -27,6 +26,9 @@ from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
 def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
     """Take the cluster back, or restore its lost nodes. `locks_as` is the policy of `haop up`, for the latter."""
     present = Cluster.of(desired_configuration.applied_project(enter_project(ctx)))
+    is_interrupted = whole.is_interrupted(present.project) and not nodes.are_lost(present)
+    if is_interrupted and not request.dry_run and _goes_on(ctx, request, locks_as, yes=yes, as_json=as_json):
+        return
     if of_nodes := nodes.instead_of(request, present):
         _lost_nodes(ctx, of_nodes, locks_as, yes=yes, as_json=as_json)
         return
@@ -41,6 +43,21 @@ def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, ye
         return
     assessment = whole.restore(opened, plan, checks, terminal)
     show(_result(opened, assessment, plan.recovery, checks), as_json)
+
+
+def _goes_on(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> bool:
+    """Start the cluster that an interrupted restore has left. Return whether that completes this request."""
+    terminal = Terminal(yes)
+    checks = Preflight(Kind.CLUSTER, terminal)
+    opened = open_cluster(ctx, changing="up", locks_as=locks_as)
+    begun = install.earlier_call(opened.project, request.source)
+    if not (begun and begun.has_data):
+        terminal.caution("an earlier restore was interrupted; the cluster is started first")
+        up.up(opened, terminal, terminal.consent)
+        return False
+    assessment = install.start_earlier_data(opened, checks, terminal)
+    show(_result(opened, assessment, None, checks), as_json)
+    return True
 
 
 def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
@@ -58,7 +75,7 @@ def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, 
     show(results.before_up(opened))
     if opened.project.spec.follows:
         raise Refused("a follower gets its data from the other machine, and not from backups", hint=only_up())
-    done = nodes.restore(opened, _confirmed(opened, request, terminal), checks, terminal, nodes.Hooks())
+    done = nodes.restore(opened, _confirmed(opened, request, terminal), checks, terminal)
     try:
         show(_result(done.cluster, done.assessment, done.recovery, checks), as_json)
     finally:  # also if the cluster is degraded
@@ -89,5 +106,8 @@ def _confirmed(opened: Cluster, request: NodesRequest, terminal: Terminal) -> No
     return request
 
 
-def _result(restored: Cluster, assessment: Assessment, recovery: Recovery, checks: Preflight) -> Result:
-    return screens.result(checks.outcome([summary(recovery)]), status=results.started(restored, assessment))
+def _result(restored: Cluster, assessment: Assessment, recovery: Recovery | None, checks: Preflight) -> Result:
+    return screens.result(
+        checks.outcome([install.summary(recovery) if recovery else install.EARLIER_DATA]),
+        status=results.started(restored, assessment),
+    )

@@ -75,7 +75,10 @@ def prepare(
 class ApplicationStart:
     """Starts the restored application, if `starts` says so and it fits the restored database and files."""
 
-    def __init__(self, files: FileRestore, checks: Preflight, operator: Operator, *, starts: bool) -> None:
+    def __init__(
+        self, files: FileRestore, begun: StoreRestore, checks: Preflight, operator: Operator, *, starts: bool
+    ) -> None:
+        self._begun = begun
         self._files, self._checks, self._operator, self._starts = files, checks, operator, starts
         self._is_started = False  # a second start would repeat its jobs, such as a migration
 
@@ -84,9 +87,9 @@ class ApplicationStart:
         """The restored files, for the outcome."""
         return f"the application's files of {moment(self._files.stored.chosen.snapshot.began)}"
 
-    def early(self, begun: StoreRestore, cluster: Cluster) -> None:
+    def early(self, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
-        if not self._fits(begun) or not (application := Application.of(cluster.project)):
+        if not self._fits() or not (application := Application.of(cluster.project)):
             return
         if self._starts:
             with suppress(HaopError):  # `finish` tries it again, and reports the error
@@ -94,15 +97,15 @@ class ApplicationStart:
         else:
             self._operator.remark(WRITABLE)
 
-    def _fits(self, begun: StoreRestore) -> bool:
-        return self._checks.is_safe_to_start and not _doubts(self._files, begun)
+    def _fits(self) -> bool:
+        return self._checks.is_safe_to_start and not _doubts(self._files, self._begun)
 
     def _start(self, application: Application) -> None:
         if not self._is_started:
             version.start(application.project, self._files.stored.manifest, self._operator)
             self._is_started = True
 
-    def finish(self, cluster: Cluster, begun: StoreRestore) -> str | None:
+    def finish(self, cluster: Cluster) -> str | None:
         """Start the application if that is still due, observe it, and return the operator's next step, if any.
 
         An application that would not be that of the target is not started, and is missing in the outcome.
@@ -114,7 +117,7 @@ class ApplicationStart:
         done = "the database and the files are back"
         for remark in files.stored.chosen.remarks():
             checks.note(remark)
-        for doubt in (doubts := _doubts(files, begun)):
+        for doubt in (doubts := _doubts(files, self._begun)):
             checks.missing(doubt)
         if not doubts:  # else a mount may lack files that were never restored
             file_backup.continue_from(cluster.project, files.stored.manifest, files.stored.chosen.snapshot.ended)
@@ -124,7 +127,7 @@ class ApplicationStart:
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
         override = application.override
         command = start_command.command(override) if override else start_command.of_project(application.project)
-        if not (self._is_started or self._fits(begun)):
+        if not (self._is_started or self._fits()):
             checks.missing(f"{done}, but the application may not fit them, and was not started")
             return f"see to what is missing; then: {command}"
         if not self._starts:

@@ -14,7 +14,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import post_restore, up
 from haop.core.project import env_file, load, load_folder, toml_text
 from haop.errors import HaopError
-from haop.restore.machine import command
+from haop.restore.machine import procedure
 from tests import support
 from tests.backup.offsite import sync_offsite
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
@@ -130,7 +130,7 @@ def test_store_without_a_configuration_gives_a_new_cluster_for_its_largest_datab
         assert settings(cluster) == ("123", "4MB")
 
 
-@pytest.mark.parametrize(("module", "name"), [(post_restore, "complete"), (command, "Restored")])
+@pytest.mark.parametrize(("module", "name"), [(post_restore, "complete"), (procedure, "_verify_application")])
 def test_restore_goes_on_after_its_database_has_started(restore, folder, monkeypatch, module, name):
     def interrupted(*_):
         raise KeyboardInterrupt

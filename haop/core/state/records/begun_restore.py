@@ -1,0 +1,22 @@
+"""What `haop restore cluster` and `haop copy` store, so that they go on when they are repeated."""
+
+from dataclasses import dataclass
+
+from haop.core.state.record import Deleted, Record
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BegunRestore:
+    """A restore of all data that has not come to its end."""
+
+    target: str  # A repeated command goes on only if it asks for the same state.
+    lineage: str | None
+    has_data: bool  # The nodes start on the restored data.
+
+
+BEGUN_RESTORE = Record(
+    "restore-begun.json",
+    BegunRestore,
+    about="The target of a `haop restore cluster` or `haop copy` that has not come to its end.",
+    deleted=Deleted.WITH_DATA,
+)
