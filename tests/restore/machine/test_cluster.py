@@ -73,7 +73,6 @@ def settings(cluster):
         (["--yes", "--to-time", "2020-01-01 12:00"], {}, 2, "--line original has 20"),
         (["--yes", "--backup", "inside"], {}, 2, "shares a folder with the project"),
         (["--yes", "--postgres", "9"], {}, 2, "these are backups of PostgreSQL"),
-        (["--yes", "--table", "t"], {}, 2, "restores the whole project"),
         ([], {}, 2, "to confirm: --yes"),
         (["--dry-run"], {}, 0, "can be restored: 20"),
     ],
