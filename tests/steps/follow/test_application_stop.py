@@ -30,7 +30,7 @@ from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
 
-LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop", funlisted="/my shop"))
+LINES = SimpleNamespace(service="db", project=SimpleNamespace(name="shop", folder="/my shop"))
 
 
 def container(name, *needs, **fields):
