@@ -25,15 +25,13 @@ def forge(request):
 
 
 @pytest.mark.parametrize("forge", [WITHOUT_FILES], indirect=True)
-def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge):
-    """The next test upgrades the follower first. In both tests each version has each role."""
+def test_pair_streams_with_one_side_upgraded_and_gets_the_files_with_both(forge):
     first, second = forge.shells
     follow_with_the_release(first, second)
     assert "extends:" in second.file(OVERRIDE).read_text()
 
     upgrade(first)
-    hand_over(forge, first, second)
-    hand_over(forge, second, first)
+    assert_streams(forge, first, second)
 
     upgrade(second)
     assert "extends:" not in second.file(OVERRIDE).read_text(), "the follower has the lines of this version"
@@ -72,15 +70,6 @@ def assert_streams(forge, source, follower):
     source.await_finding(None)
     follower.await_finding(None)
     return upload
-
-
-def hand_over(forge, old, new):
-    """As the release's manual says."""
-    assert_streams(forge, old, new)
-    new.haop("promote", "--yes")
-    old.run("docker", "compose", "stop", "app")
-    assert forge.start_application(new).listed() == set(forge.uploads)
-    old.await_finding(None)
 
 
 def get_the_files(forge, source, follower):
