@@ -21,7 +21,7 @@ from haop.core.state.records.replacement import Replacement, Task
 from haop.errors import HaopError
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint
 from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import UNKNOWN_LIMIT, RestoreLimits
@@ -153,22 +153,22 @@ class BackupFeature(Feature):
         if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:
             host = spec.host_of(Archive.name)
             other = next(each.name for each in spec.hosts.machines if each.name != host)
-            yield Finding(
+            yield advice(
                 code="backup-one-host",
-                severity=Severity.INFO,
                 node=Archive.name,
-                message=f"all backups would be lost with {host}; create their folder on another host, and name that "
-                f'under [backup]: second_host = "{other}"',
+                message=f"all backups would be lost with {host}",
+                hint=f'create their folder on another host, and name that under [backup]: second_host = "{other}"',
             )
         if (offsite := spec.sidecars.get(Offsite.name)) and not (offsite.include_configuration or spec.hosts):
-            # Without a hint, which would change the exit code of `haop status --strict`.
-            yield Finding(
+            yield advice(
                 code="offsite-data-only",
-                severity=Severity.INFO,
                 node=Offsite.name,
                 message="after a lost machine the offsite store gives the data, but not haop.toml, .env and the "
-                "certificates; to store them too, encrypted, set include_configuration = true under [offsite], "
-                "and run haop up",
+                "certificates",
+                hint=Hint(
+                    "to store them too, encrypted, set include_configuration = true under [offsite], and run haop up",
+                    "up",
+                ),
             )
         for name, archive in found.items():
             if cluster.runtime.state(name).state is State.RUNNING:

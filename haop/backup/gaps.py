@@ -33,7 +33,6 @@ def to_report(project: Project, gaps: Sequence[ArchiveGap]) -> tuple[ArchiveGap,
 def findings(gaps: Sequence[ArchiveGap]) -> Iterator[Finding]:
     """Yield the finding for the newest gap. Its text does not change with time, because each new text is sent."""
     if gaps:
-        # Without a hint, which would change the exit code of `haop status --strict`.
         message = f"the WAL archive has a gap {_describe(gaps[-1])}"
         yield Finding(code="backup-gap", severity=Severity.INFO, node=Archive.name, message=message)
 

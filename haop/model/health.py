@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from haop.model import container_health
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
 from haop.model.server import Role, Server, format_version
 from haop.model.service import Problem, ServiceState, State, start_hint
@@ -162,17 +162,20 @@ def _missing_folder(status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _mounts_left_out(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
-    """Yield a note with its advice in the message: a hint would change the exit code of `haop status --strict`."""
     source = "your service" if spec.application.service else "compose.volumes"
-    command = "haop up --carry-edits --yes" if spec.application.service else "haop up --yes"
+    options = "--carry-edits --yes" if spec.application.service else "--yes"
     for node in status.nodes:
-        if node.service.state is State.RUNNING and (left_out := node.service.mounts_left_out):
-            message = (
-                f"{node.name} runs without the mount {', '.join(left_out)}, whose source was deleted or replaced; "
-                f"restore the source in place of Docker's empty folder, or remove the mount from {source}; "
-                f"then: {command}"
+        if node.service.state is State.RUNNING and (left_out := ", ".join(node.service.mounts_left_out)):
+            yield advice(
+                code="mount-left-out",
+                node=node.name,
+                message=f"{node.name} runs without the mount {left_out}, whose source was deleted or replaced",
+                hint=Hint(
+                    f"restore the source in place of Docker's empty folder, or remove the mount from {source}; "
+                    f"then: haop up {options}",
+                    "up",
+                ),
             )
-            yield Finding(code="mount-left-out", severity=Severity.INFO, node=node.name, message=message)
 
 
 def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from haop.core.project import Project, locks
 from haop.core.project.unfinished import Unfinished
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.upgrade import records
 
 
@@ -16,9 +16,8 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
     if not (begun := records.read(project)):
         return
     if begun.is_settled:
-        # Without a hint, which would change the exit code of `haop status --strict`.
-        message = f"{begun.unused_data} are kept; to delete them: haop upgrade --finish"
-        yield Unfinished(Finding(code="upgrade-data-kept", severity=Severity.INFO, message=message))
+        hint = "to delete them: haop upgrade --finish"
+        yield Unfinished(advice(code="upgrade-data-kept", message=f"{begun.unused_data} are kept", hint=hint))
         return
     severity = Severity.ERROR if begun.is_switching else Severity.WARNING
     finding = _running(project, begun.summary) or _interrupted(

@@ -59,7 +59,7 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
         haop("-C", "shop", "up", "--yes")
         assert "new recovery file" in caplog.text
         found = {each["code"]: each for each in json.loads(haop("-C", "shop", "status", "--json").out)["findings"]}
-        assert not found["offsite-data-only"]["hint"]  # a hint would fail `haop status --strict`
+        assert "include_configuration = true" in found["offsite-data-only"]["hint"]
         assert recovery_file.read(file) == kept | {"OFFSITE_STORE": f"{URL}2"}
         assert [*map(recovery_file.read, root.glob(".haop/former-stores/*"))] == [kept]
 

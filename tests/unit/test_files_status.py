@@ -95,8 +95,9 @@ def test_silent_machine_is_the_only_finding(stage, copied_at, text):
 @both_machines
 def test_notes_change_no_exit_code_and_escape_names(stage):
     notes = found_on(stage, edited=("./a\n\x1b[2J\udcff",), edited_count=3, emptied=("media",), set_aside=("/s/a b",))
-    assert {(each.severity, each.hint, each.message.isprintable()) for each in notes} == {(Severity.INFO, None, True)}
-    edited, emptied, set_aside = (each.message for each in notes)
+    assert [note for note in notes if note.severity is not Severity.INFO or not note.is_optional] == []
+    edited, emptied, set_aside = texts = [f"{note.message}; {note.hint}" for note in notes]
+    assert all(map(str.isprintable, texts))
     assert r"./a\n\x1b[2J\udcff and 2 more" in edited
     assert "media" in emptied
     assert "docker exec shop-files rm -r '/s/a b'" in set_aside

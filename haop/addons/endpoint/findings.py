@@ -15,7 +15,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import locks
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PRIMARY_NAME
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
@@ -59,11 +59,10 @@ def _spare_ports(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     spec = cluster.project.spec
     for node in status.nodes if spec.application.shares_machine else ():
         if (port := node.endpoint.port) != (wanted := spec.node(node.name).port):
-            yield Finding(
+            yield advice(
                 code="port-spare",
-                severity=Severity.INFO,
-                message=f"{node.name} has port {port}, because {wanted} was taken; write port = {port} for it in "
-                "haop.toml",
+                message=f"{node.name} has port {port}, because {wanted} was taken",
+                hint=f"write port = {port} for it in haop.toml",
             )
 
 
@@ -108,11 +107,11 @@ def _split_files(cluster: Cluster, machines: Sequence[str]) -> Iterator[Finding]
             writers[mount].append(machine)
     if split := sorted(mount for mount, where in writers.items() if len(where) > 1):
         where = " and ".join(dict.fromkeys(machine for mount in split for machine in writers[mount]))
-        yield Finding(
+        yield advice(
             code="files-split",
-            severity=Severity.INFO,
             message=f"the application runs on {where}, and writes to {', '.join(split)} on each: unless they share "
-            "that storage, each has only a part of the uploads; run the application on one machine",
+            "that storage, each has only a part of the uploads",
+            hint="run the application on one machine",
         )
 
 

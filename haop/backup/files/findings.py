@@ -70,7 +70,6 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             hint=damage_hint(status, where),
         )
     if status.loss and now - status.lost_at < 7 * DAY:
-        # Without a hint, which would change the exit code of `haop status --strict`.
         yield Finding(code="file-backup-anew", severity=Severity.INFO, message=loss(status))
     if status.new_mounts:
         yield Finding(

@@ -105,7 +105,6 @@ def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding
     if discarded := _discarded(project, shared):
         *earlier, newest = discarded
         more = f" (and {len(earlier)} earlier)" if earlier else ""
-        # Without a hint, which would change the exit code of `haop status --strict`.
         yield Finding(
             code="commits-discarded",
             severity=Severity.INFO,

@@ -13,7 +13,7 @@ from haop.backup.config import Offsite
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
 from haop.errors import HaopError
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.model.text import one_line
@@ -69,13 +69,12 @@ class OffsiteDrillFeature(Feature):
         lacks_guard = offsite.drill_seconds and not (spec.hosts or spec.guard.enabled)
         if offsite.drill_seconds is None or lacks_guard:
             remedy = "enable the guard" if lacks_guard else 'set drill_every = "30d" under [offsite] ("0s": never)'
-            # Without a hint, which would change the exit code of `haop status --strict`.
-            yield Finding(
+            yield advice(
                 code="offsite-drill-unscheduled",
-                severity=Severity.INFO,
                 node=Offsite.name,
                 message="no drill restores from the offsite store by itself; each one downloads a backup and any "
-                f"files, which can cost money. To schedule it, {remedy}, and run haop up",
+                "files, which can cost money",
+                hint=Hint(f"to schedule it, {remedy}, and run haop up", "up"),
             )
         if (last := LastDrill.of(cluster.project).load()) and last.problems:
             more = f"; and {len(last.problems) - 1} more" if last.problems[1:] else ""

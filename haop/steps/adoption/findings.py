@@ -1,7 +1,4 @@
-"""Findings about what an owner has done to an adopted service, or to its Compose files.
-
-A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
-"""
+"""Findings about what an owner has done to an adopted service, or to its Compose files."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -18,7 +15,7 @@ from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.project import Project, unfinished
 from haop.guard import application_stack, process
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
@@ -36,8 +33,9 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
     yield from _stopped_with_stack(cluster, status)
     yield from _outdated_clients(cluster)
     for role in cluster.accounts.held_passwords:
-        yield _note(
+        yield Finding(
             code="password-held",
+            severity=Severity.INFO,
             message=f"{role} has the password in your application's variables; haop's own .env has another one",
         )
     root = cluster.project.root
@@ -50,14 +48,17 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
     container = listing.of_service(client, record.override.project.name, record.override.service)
     yield from _service_replaced(record.override, container)
     if name := renamed_service.new_name(cluster.project, record):
-        message = f"your Compose file has renamed {record.override.service} to {name}; to follow it: haop up"
-        message += "; docker compose up --detach"
-        yield _note(code="service-renamed", message=message)
+        yield advice(
+            code="service-renamed",
+            message=f"your Compose file has renamed {record.override.service} to {name}",
+            hint=Hint("to follow it: haop up; docker compose up --detach", "up"),
+        )
     at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
-        advice = "for an empty one: haop adopt --afresh"
-        yield _note(
-            code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
+        yield advice(
+            code="data-kept",
+            message="docker compose down --volumes has deleted no data of the database",
+            hint=Hint("for an empty one: haop adopt --afresh", "adopt"),
         )
 
 
@@ -72,8 +73,7 @@ def hosts_override_findings(project: Project) -> Iterator[Finding]:
         yield _folder_moved(override, Severity.INFO)
     elif not override_file.is_for_hosts(override):
         missing = f"haop's override for {project.spec.name} is missing in {Path(override.file).name}"
-        advice = f"before the next docker compose up, run: haop adopt {override.service}"
-        yield _note(code="lines-missing", message=f"{missing}; {advice}")
+        yield _lines_missing(missing, override.service)
 
 
 def endpoint_findings(cluster: Cluster) -> Iterator[Finding]:
@@ -92,7 +92,7 @@ def endpoint_findings(cluster: Cluster) -> Iterator[Finding]:
     if not endpoint or endpoint.service != override.service:
         said = f"the service {endpoint.service}" if endpoint and endpoint.service else "no service"
         problem = f"[endpoint] in haop.toml names {said}, but the application connects to {override.service}"
-        yield _note(code="endpoint-differs", message=f'{problem}; write service = "{override.service}" there')
+        yield advice(code="endpoint-differs", message=problem, hint=f'write service = "{override.service}" there')
     elif container := cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name):
         yield from port_findings(endpoint.port, override, container["HostConfig"]["PortBindings"] or {})
 
@@ -109,7 +109,7 @@ def port_findings(port: int, override: Override, bindings: Mapping[str, Any]) ->
         f"[endpoint] in haop.toml has port = {port}, but {override.service} publishes "
         f"{f'port {actual}' if published else 'no port'}: your Compose file decides that"
     )
-    yield _note(code="endpoint-differs", message=f"{message}; publish the port there, or write port = {actual}")
+    yield advice(code="endpoint-differs", message=message, hint=f"publish the port there, or write port = {actual}")
 
 
 def clients_version(cluster: Cluster) -> float:
@@ -121,12 +121,15 @@ def clients_version(cluster: Cluster) -> float:
 
 
 def _folder_moved(override: Override, severity: Severity) -> Finding:
-    message = f"the application's folder is no longer {override.project.folder}; to follow it: haop up"
-    return Finding(code="folder-moved", severity=severity, message=message)
+    message = f"the application's folder is no longer {override.project.folder}"
+    return Finding(
+        code="folder-moved", severity=severity, message=message, hint=only_up("to follow it"), is_optional=True
+    )
 
 
-def _note(*, code: str, message: str) -> Finding:
-    return Finding(code=code, severity=Severity.INFO, message=message)
+def _lines_missing(message: str, service: str) -> Finding:
+    hint = Hint(f"before the next docker compose up, run: haop adopt {service}", "adopt")
+    return advice(code="lines-missing", message=message, hint=hint)
 
 
 def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
@@ -138,7 +141,9 @@ def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Fin
     elif can_start:
         override = override_record.override_of(cluster.project)
         command = start_command.command(override) if override else "docker compose up --detach"
-        yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")
+        yield advice(
+            code="stopped-with-stack", message="the nodes were stopped with your stack", hint=f"to start: {command}"
+        )
     for name in cluster.project.spec.application.volumes:
         if status.node(name).service.state is State.STOPPED and (
             why := application_stack.why_incomplete(cluster, name)
@@ -173,17 +178,15 @@ def _service_replaced(override: Override, container: Mapping[str, Any] | None) -
     if container and ADOPTED_SERVICE_OF not in container["Labels"]:
         started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
         if missing:
-            advice = "write the override again"
+            remedy = "write the override again"
         else:
             command = start_command.command(override)
-            advice = f"if that was a mistake: {command}; else move haop's override into a file of that start"
+            remedy = f"if that was a mistake: {command}; else move haop's override into a file of that start"
         yield Finding(
             code="service-replaced",
             severity=Severity.ERROR,
             message=f"{missing or f'Compose was run without {file}'}: {started}; the cluster's data are unchanged",
-            hint=Hint(f"{advice}: haop adopt {service}", "adopt"),
+            hint=Hint(f"{remedy}: haop adopt {service}", "adopt"),
         )
     elif missing:
-        yield _note(
-            code="lines-missing", message=f"{missing}; before the next docker compose up, run: haop adopt {service}"
-        )
+        yield _lines_missing(missing, service)

@@ -1,14 +1,11 @@
-"""The findings about edits that not all nodes have.
-
-A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
-"""
+"""The findings about edits that not all nodes have."""
 
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from haop.core.cluster import Cluster
-from haop.model.finding import Finding, Severity
-from haop.model.hint import only_up
+from haop.model.finding import Finding, Severity, advice
+from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.steps.drift import alter_system, lost_mounts
 from haop.steps.drift.comparison import Drift
@@ -21,15 +18,15 @@ if TYPE_CHECKING:
 CODES = frozenset(
     {"image-changed", "mount-deleted", "mount-lost", "service-edited", "service-off-network", "settings-altered"}
 )
-_CARRY = "haop up --carry-edits"
+_CARRY = Hint("haop up --carry-edits", "up")
 
 
 def of_alter_system(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Yield a note if a failover would drop settings of the primary."""
     if status.primary and (drifts := alter_system.drifts(cluster, status)):
-        advice = f"to keep them: {_CARRY}" if any(each.is_supported for each in drifts) else "use ALTER SYSTEM RESET"
-        message = f"a failover would drop these settings of ALTER SYSTEM: {_listed(drifts)}; {advice}"
-        yield Finding(code="settings-altered", severity=Severity.INFO, node=status.primary.name, message=message)
+        hint = "to keep them: " + _CARRY if any(each.is_supported for each in drifts) else "use ALTER SYSTEM RESET"
+        message = f"a failover would drop these settings of ALTER SYSTEM: {_listed(drifts)}"
+        yield advice(code="settings-altered", node=status.primary.name, message=message, hint=hint)
 
 
 def of_containers(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
@@ -62,11 +59,11 @@ def _of_service(cluster: Cluster, status: ClusterStatus, found: "Service") -> It
     elif image:  # for the guard's one message
         edits.append(f"the image {image.name}")
     if edits:
-        message = f"edits of {name} have not reached PostgreSQL: {_listed(edits)}; to apply them: {_CARRY}"
-        yield Finding(code="service-edited", severity=Severity.INFO, message=message)
+        message = f"edits of {name} have not reached PostgreSQL: {_listed(edits)}"
+        yield advice(code="service-edited", message=message, hint="to apply them: " + _CARRY)
     elif found.override and (waiting := service.awaits_restart(cluster, status, found.carried)):
-        message = f"edits of {name} need a restart of the nodes: {_listed(waiting)}; to restart: haop up --yes"
-        yield Finding(code="service-edited", severity=Severity.INFO, message=message)
+        message = f"edits of {name} need a restart of the nodes: {_listed(waiting)}"
+        yield advice(code="service-edited", message=message, hint=Hint("to restart: haop up --yes", "up"))
 
 
 def cuts_off(drift: Drift) -> bool:
@@ -79,8 +76,9 @@ def _image_changed(service: str, image: "ServiceImage", major: int) -> Finding:
     if not image.has_nodes_name:
         change = f"your Compose file has the image {image.name} for {service}"
     command = _CARRY if image.major == major else f"haop upgrade --to {image.major} --image {image.name}"
-    message = f"{change}, but the nodes keep theirs; to change that: {command}"
-    return Finding(code="image-changed", severity=Severity.INFO, message=message)
+    return advice(
+        code="image-changed", message=f"{change}, but the nodes keep theirs", hint="to change that: " + command
+    )
 
 
 def _listed(edits: Iterable[object]) -> str:

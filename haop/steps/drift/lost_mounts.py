@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from haop.core.cluster import Cluster
 from haop.model.config.spec import ClusterSpec
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus, NoAnswer, Unreachable
@@ -40,9 +40,10 @@ def findings(cluster: Cluster, status: ClusterStatus, service: "Service | None")
         if down:
             message = f"{problem}, and {' and '.join(down)} may not start without it"
             yield Finding(code="mount-lost", severity=Severity.ERROR, message=message, hint=hint)
-        elif not without:  # else `mount-left-out` says it; a hint would change the exit code of `haop status --strict`
-            message = f"{problem}, and a node may not start again without it; {hint}"
-            yield Finding(code="mount-deleted", severity=Severity.INFO, message=message)
+        elif not without:  # else `mount-left-out` says it
+            yield advice(
+                code="mount-deleted", message=f"{problem}, and a node may not start again without it", hint=hint
+            )
 
 
 def is_loaded(target: str, parameters: Mapping[str, str]) -> bool:

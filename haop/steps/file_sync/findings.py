@@ -1,14 +1,11 @@
-"""The findings of `haop status` and `haop promote` about the file sync, on either machine. Pure.
-
-A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
-"""
+"""The findings of `haop status` and `haop promote` about the file sync, on either machine. Pure."""
 
 from collections.abc import Iterator, Sequence
 from shlex import quote
 
 from haop.core.state.records.pairing import Pairing, Stage
 from haop.model.application_report import FilesReport, FileSyncStatus, Obstacle
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint
 from haop.model.text import abridged_list, elapsed_seconds, printable
 from haop.steps.file_sync.synced_mounts import KEPT_DAYS
@@ -80,19 +77,17 @@ def notes(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
     """Yield the notes about files that the follower keeps on purpose, although the source lacks them."""
     status, follower = report.state, _follower_name(paired)
     if status.edited:
-        advice = (
+        hint = (
             "if the source lacks one that the application needs, copy it there; "
             f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
         )
-        yield Finding(
-            code="files-edited", severity=Severity.INFO, message=f"{_edited_message(status, follower)}; {advice}"
-        )
+        yield advice(code="files-edited", message=_edited_message(status, follower), hint=hint)
     if emptied := _emptied_message(status, follower):
-        message = (
-            f"{emptied}; check the source's mounts; "
+        hint = (
+            "check the source's mounts; "
             f"if that is intended, delete the files on {follower}, or list the mount under exclude in [follow]"
         )
-        yield Finding(code="files-emptied", severity=Severity.INFO, message=message)
+        yield advice(code="files-emptied", message=emptied, hint=hint)
     if status.cleared:
         message = (
             f"most files of {abridged_list(status.cleared, len(status.cleared))} were deleted; "
@@ -102,13 +97,13 @@ def notes(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
         yield Finding(code="files-cleared", severity=Severity.INFO, message=message)
     if status.set_aside:
         container, folder = printable(report.container), printable(status.set_aside[0])
-        message = (
-            f"files that only {follower} had were set aside in "
-            f"{abridged_list(status.set_aside, len(status.set_aside))}; "
-            f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
-            f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}"
+        yield advice(
+            code="files-set-aside",
+            message=f"files that only {follower} had were set aside in "
+            f"{abridged_list(status.set_aside, len(status.set_aside))}",
+            hint=f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
+            f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}",
         )
-        yield Finding(code="files-set-aside", severity=Severity.INFO, message=message)
 
 
 def _edited_message(status: FileSyncStatus, machine: str) -> str:

@@ -12,7 +12,7 @@ from haop.clients.postgres.observe import parse_timeline_history
 from haop.core.project.planned_work import NODES_STOPPED, STACK_STOPPED
 from haop.core.state.records.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 from haop.model.application_report import FileSyncStatus
-from haop.model.finding import Finding, Severity, not_examined
+from haop.model.finding import Finding, Severity, advice, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
 from haop.model.hint import Hint, only_up
 from haop.model.lsn import Lsn
@@ -122,8 +122,8 @@ def _stale_follower(paired: Pairing, services: Sequence[str]) -> Finding:
 
     It is a note, so that no deployment's script fails for it. The follower raises the alert.
     """
-    message = f"the follower {paired.peer} lacks the image that runs here for {', '.join(services)}; there: haop follow"
-    return Finding(code="follower-images-stale", severity=Severity.INFO, message=message)
+    message = f"the follower {paired.peer} lacks the image that runs here for {', '.join(services)}"
+    return advice(code="follower-images-stale", message=message, hint="there: haop follow")
 
 
 def _silence(paired: Pairing, contact: Contact) -> str:

@@ -10,8 +10,8 @@ from haop.core.engines.nodes import Nodes
 from haop.core.project import Project, Secrets
 from haop.errors import DeadlineExceeded
 from haop.model.config.container import NODE
-from haop.model.finding import Finding, Severity, not_examined
-from haop.model.hint import only_up
+from haop.model.finding import Finding, Severity, advice, not_examined
+from haop.model.hint import Hint, only_up
 from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.settings import ARCHIVE, Restarts
@@ -65,9 +65,8 @@ class ObservingEngine(Nodes):
                 hint=only_up("set up haop's roles and rules again") + f"; if it stays: haop logs --node {Archive.name}",
             )
         if self.runtime.has_outdated_image():
-            # Without a hint, which would change the exit code of `haop status --strict`.
-            message = "the container has a new image; to test the backups with it: haop up --yes"
-            yield Finding(code="restart-needed", severity=Severity.INFO, message=message)
+            hint = Hint("to test the backups with it: haop up --yes", "up")
+            yield advice(code="restart-needed", message="the container has a new image", hint=hint)
 
     def check(self, services: Mapping[str, Service]) -> None:
         """Record the container's definition, if it goes to the offsite store, or leads to the files to back up."""

@@ -132,7 +132,7 @@ def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_report
         assert "data-kept" in findings(haop)
         stack.compose("up", "--detach", "--wait")
         assert (stack.sql(ROWS), "haop adopt --afresh" in stack.log()) == ("1000", True)
-        assert "haop adopt --afresh" in findings(haop)["data-kept"]["message"]
+        assert "haop adopt --afresh" in findings(haop)["data-kept"]["hint"]
         assert haop("adopt", "--afresh").code == 2
         assert stack.sql(ROWS) == "1000"
 
@@ -195,7 +195,7 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         succeed(haop, "adopt", "db", "--yes")
         assert stack.sql(ROWS) == "1000"
 
-        advice = findings(haop)["image-changed"]["message"].rpartition("haop ")[2]
+        advice = findings(haop)["image-changed"]["hint"].rpartition("haop ")[2]
         assert advice == "upgrade --to 18 --image postgres:18"
 
 

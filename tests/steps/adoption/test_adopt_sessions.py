@@ -79,7 +79,7 @@ def assert_rename_is_followed(haop, stack):
     stack.edit("PGHOST: db", "PGHOST: postgres")
     stack.edit("{db: {", "{postgres: {")
     assert "invalid compose project" in stack.attempt("up", "--detach").stderr
-    assert findings(haop)["service-renamed"]["message"].endswith("haop up; docker compose up --detach")
+    assert findings(haop)["service-renamed"]["hint"].endswith("haop up; docker compose up --detach")
     succeed(haop, "up", "--yes")
     stack.compose("up", "--detach", "--wait", "--remove-orphans")
     assert stack.sql(ROWS) == "1000"

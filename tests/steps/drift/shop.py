@@ -34,7 +34,7 @@ class Shop:
         done = self.attempt("status --json")
         assert done.returncode == 0, done.stderr + done.stdout
         found = json.loads(done.stdout)["findings"]
-        return {each["code"]: each["message"] for each in found if each["code"] in NOTES}
+        return {each["code"]: f"{each['message']}; {each['hint']}" for each in found if each["code"] in NOTES}
 
     def add(self, *lines):
         self.stack.edit("    restart: always\n", "".join(f"    {line}\n" for line in ("restart: always", *lines)))

@@ -21,7 +21,8 @@ def shop(runtime):
 def notes(haop, shop):
     done = haop("-C", str(shop.project.root), "status", "--json")
     assert done.code == 0, done
-    return [each["message"] for each in json.loads(done.out)["findings"] if each["code"] == "settings-altered"]
+    findings = json.loads(done.out)["findings"]
+    return [f"{note['message']}; {note['hint']}" for note in findings if note["code"] == "settings-altered"]
 
 
 @pytest.mark.runtimes("local", "hosts")

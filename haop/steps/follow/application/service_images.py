@@ -17,7 +17,7 @@ from haop.core.project import Project
 from haop.core.state.records.pairing import Pairing
 from haop.errors import HaopError
 from haop.model.application_report import Image, RunningService
-from haop.model.finding import Finding, Severity
+from haop.model.finding import Finding, Severity, advice
 from haop.steps.follow import image_transfer
 from haop.steps.follow.application import running_services
 from haop.steps.follow.findings import follow_command
@@ -135,11 +135,7 @@ def findings(stale: list[SourceImage], paired: Pairing, *, copies_files: bool) -
             code=STALE, severity=Severity.WARNING, message=stale_message(stale, paired), hint=stale_hint(stale, paired)
         )
     elif stale:
-        yield Finding(
-            code=STALE,
-            severity=Severity.INFO,
-            message=f"{stale_message(stale, paired)}; {stale_hint(stale, paired)} --files",
-        )
+        yield advice(code=STALE, message=stale_message(stale, paired), hint=f"{stale_hint(stale, paired)} --files")
 
 
 def stale_message(stale: Iterable[SourceImage], paired: Pairing) -> str:
