@@ -98,7 +98,7 @@ def _subject(change: Change) -> str:
     if change.kind is Kind.DROPPED_DATABASE:
         return database_name(change.database, change.database_oid)
     if change.table == LARGE_OBJECTS:
-        return plural(change.rows, "large object")
+        return plural(change.rows or 0, "large object")
     if change.table:
         return _table_name(change.table)
     text = "a table"
