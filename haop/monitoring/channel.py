@@ -56,7 +56,7 @@ def obstacle(cluster: Cluster) -> str | None:
     if cluster.runtime.state(name).state is not State.RUNNING:
         return f"the service {name} is not running"
     service, wanted = cluster.services()[name], addresses_digest(delivery.addresses(cluster.secrets.values))
-    with suppress(HaopError):  # that of an older release has no such command
+    with suppress(HaopError):  # A service that cannot answer needs `haop up` too.
         if cluster.runtime.run_script(service, "addresses").strip() == wanted:
             return None
     return f"the service {name} runs with an older .env or haop"
