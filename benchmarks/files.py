@@ -20,7 +20,7 @@ from benchmarks.changes import resident
 from benchmarks.figures import TABLES, Cell, record
 from benchmarks.stack import Stack, running
 from benchmarks.timing import HAOP
-from haop.backup.files import commands
+from haop.backup.files import feature
 from haop.backup.files.status import StatusStore
 from haop.backup.store.last_drill import LastDrill
 from haop.cli.dialogue import Terminal
@@ -100,7 +100,7 @@ def measure(stack: Stack, cluster: Cluster, restic: Restic, count: int) -> dict[
         stack.run("sync", "--file-system", str(plain))  # as haop does
 
     fill(uploads, count)
-    snapshots = partial(commands.take_snapshot, cluster, "", Terminal()), partial(restic, "backup", str(uploads))
+    snapshots = partial(feature.take_snapshot, cluster, "", Terminal()), partial(restic, "backup", str(uploads))
     cells = {row: compare(row, *snapshots) for row in ("first", "unchanged")}
     cells |= around_a_scheduled_snapshot(stack, cluster)
     uploads.rename(original)

@@ -1,6 +1,6 @@
 """The Compose project of the user's application. The adoption, the follower, the move and the doctor use it.
 
-Begin with `compose_project` and `override`.
+Begin with `stack`, `compose_project` and `override`.
 
 Any Compose project, whether its database is adopted or not:
 

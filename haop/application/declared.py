@@ -86,8 +86,8 @@ class ComposeLocation:
         return os.path.realpath(location) if location.startswith("/") else location
 
 
-def read(project: ComposeProject, database: str) -> DeclaredProject:
-    """Return the services and mounts of a Compose project, with all profiles. `database` is the database's service.
+def read(project: ComposeProject, *databases: str) -> DeclaredProject:
+    """Return the services and mounts of a Compose project, with all profiles. `databases` are services.
 
     Raises:
         CommandFailed: Compose cannot read the files.
@@ -99,13 +99,13 @@ def read(project: ComposeProject, database: str) -> DeclaredProject:
     others = {
         name: {**each, "image": _unmarked(each.get("image") or f"{config['name']}-{name}")}
         for name, each in services.items()
-        if name != database and ADOPTED_SERVICE_OF not in each.get("labels", {})
+        if name not in databases and ADOPTED_SERVICE_OF not in each.get("labels", {})
     }
     return DeclaredProject(
         project=_unmarked(config["name"]),
         mounts=tuple(mount for name in services for mount in _mounts(config, name, origins)),
         services=others,
-        database_image=compose_project.image_of(services.get(database, {})),
+        database_image=compose_project.image_of(services.get(databases[0], {})) if databases else None,
     )
 
 

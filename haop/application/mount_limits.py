@@ -41,6 +41,27 @@ _VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OwnFiles:
+    """What haop keeps on this machine for a stack."""
+
+    folder: str | None = None  # The project folder, which need not exist yet.
+    volume_prefixes: tuple[str, ...] = ()
+    data_volumes: tuple[str, ...] = ()  # The nodes have taken these over.
+
+    @classmethod
+    def of(cls, root: Path, spec: ClusterSpec) -> Self:
+        """Return the files of the project in this folder."""
+        spec = spec.whole or spec
+        prefixes = (f"{spec.name}_", spec.application.endpoint_volume)
+        return cls(folder=str(root), volume_prefixes=prefixes, data_volumes=tuple(spec.application.volumes.values()))
+
+    @property
+    def folder_name(self) -> str:
+        """The last part of the project folder's path; empty without such a folder."""
+        return Path(self.folder).name if self.folder else ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MountLimits:
     """The paths and volumes of this machine that file sync must not touch, with symbolic links resolved."""
 
@@ -106,7 +127,13 @@ def detect_limits(
         data: where the application's database service had its data.
         repositories: the folders and volumes with haop's backups.
     """
-    spec, folder = spec.whole or spec, os.path.realpath(project.folder)
+    limits = of_machine(OwnFiles.of(root, spec), project, repositories)
+    return limits.with_data(data) if data else limits
+
+
+def of_machine(own_files: OwnFiles, project: ComposeProject, repositories: Iterable[str]) -> MountLimits:
+    """Return the limits that the system, the users' homes, haop's own files and its backups set for a project."""
+    folder = os.path.realpath(project.folder)
     docker_root, volumes = _docker_root_and_volumes()
     bound, closed = {}, dict(_shared_file_systems())
     for each in volumes:
@@ -117,7 +144,9 @@ def detect_limits(
             closed[name] = storage_omission(storage)
         if IDENTITY in (each.get("Labels") or {}):
             closed[name] = Omission.HAOP_FILES
-    roots = [root, *adopted_projects(Path(folder))]
+    roots = [*adopted_projects(Path(folder))]
+    if own_files.folder:
+        roots.append(Path(own_files.folder))
     private = (each.parent for each in map(private_folder.of, roots) if each)
     closed |= dict.fromkeys(_path_variants([*roots, *private, directory.ROOT]), Omission.HAOP_FILES)
     closed |= dict.fromkeys(_path_variants(repositories), Omission.BACKUPS)
@@ -130,12 +159,12 @@ def detect_limits(
         closed=closed,
         system=sorted(_path_variants([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes])),
         homes=sorted(homes),
-        volume_prefixes=(f"{spec.name}_", spec.application.endpoint_volume),
+        volume_prefixes=own_files.volume_prefixes,
         bound=bound,
     )
-    for volume in spec.application.volumes.values():
+    for volume in own_files.data_volumes:
         limits = limits.with_data(DataDirectory(volume))
-    return limits.with_data(data) if data else limits
+    return limits
 
 
 def storage_omission(kind: str) -> str:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from haop.application.compose_project import ComposeProject
-from haop.backup.files.mounts import Application
+from haop.application.stack_record import stack_of
 from haop.core.project import Project
 from haop.steps.protect.records import ORIGIN
 
@@ -19,8 +19,8 @@ class ComposeService:
 
 def of(project: Project) -> ComposeService | None:
     """Return the database's service; None for a cluster of `haop init`, and for a container without Compose."""
-    if application := Application.of(project):
-        return ComposeService(application.project.name, application.database, application.project)
+    if stack := stack_of(project):
+        return ComposeService(stack.project.name, stack.databases[0].service, stack.project)
     container = project.spec.container
     if not (container and container.project):
         return None

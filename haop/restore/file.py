@@ -12,20 +12,20 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
+from haop.application.stack_record import stack_of
 from haop.backup import commands
 from haop.backup.choice import Target
 from haop.backup.config import Archive
-from haop.backup.files import choice, replacement, restore
+from haop.backup.files import choice, mounts, replacement, restore
 from haop.backup.files.choice import Choice
-from haop.backup.files.jobs import SharedContainer
+from haop.backup.files.feature import latest_selection, repository_of
+from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.mounts import Application
 from haop.backup.files.protocol import RestoredFiles
 from haop.backup.files.records import REPLACEMENT, Selection
 from haop.backup.files.replacement import Surroundings
 from haop.backup.files.restore import Place
-from haop.backup.files.task import latest_selection, repository_of
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
 from haop.core.cluster import Cluster
@@ -51,6 +51,7 @@ class PathRestore:
 
     cluster: Cluster
     request: FileRequest
+    repository: FileRepository
     container: SharedContainer
     chosen: Choice
     manifest: Manifest
@@ -107,14 +108,14 @@ class PathRestore:
         """Restore the path. Refuses a path that the snapshot lacks."""
         if self.around:
             with locks.hold_project(self.cluster.project, "restore"):
-                replacement.finish(self.cluster, progress)
+                replacement.finish(self.repository, self.cluster.project.records, progress)
                 with audited(self.cluster.project, "replace files") as audit:
                     audit.detail = str(self)
                     return self._replace(self.around, checks, progress)
         if REPLACEMENT.exists(self.cluster.project):  # this restore would delete its staging folder
             self.container.close()  # the jobs of restores take turns
             with locks.hold_project(self.cluster.project, "restore"):
-                replacement.finish(self.cluster, progress)
+                replacement.finish(self.repository, self.cluster.project.records, progress)
         place = self.place
         done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
@@ -127,8 +128,16 @@ class PathRestore:
         return checks.outcome(self._summary(done, where), self._use_of_copy() if is_to_use else None)
 
     def _replace(self, around: Surroundings, checks: Preflight, progress: Progress) -> RestoreOutcome:
-        place, application = self.place, around.application
-        done = replacement.run(self.cluster, self.chosen, self.manifest, place, around=around, progress=progress)
+        place, application = self.place, around.stack
+        done = replacement.run(
+            self.repository,
+            self.chosen,
+            self.manifest,
+            place,
+            around=around,
+            records=self.cluster.project.records,
+            progress=progress,
+        )
         if not done:
             raise self._no_path_error()
         checks.run(Check.SNAPSHOT, lambda: self._remarks(done.files))
@@ -205,16 +214,17 @@ def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress)
     text, target = request.path, request.target
     if not text.strip():
         raise Refused("no path is named", hint="for example: ./uploads/logo.png")
-    application, archive = Application.of(cluster.project), cluster.project.spec.sidecars.get(Archive.name)
+    application, archive = stack_of(cluster.project), cluster.project.spec.sidecars.get(Archive.name)
     if not (application and isinstance(archive, Archive)):
         raise _no_snapshot_error()
     today = latest_selection(cluster)
-    application = application.as_deployed(Layout.of(today) if today else None)
+    application = mounts.as_deployed(application, Layout.of(today) if today else None)
     site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
     # For any other target haop first reads the database's backups, which may take longer than the container waits.
     is_quick = (target.time or target == Target()) and not request.replaces
     predicted = _present_place(today, text, base, site) if is_quick else []
-    with closing(SharedContainer(repository_of(cluster), restore.mount_points(predicted))) as container:
+    repository = repository_of(cluster)
+    with closing(SharedContainer(repository, restore.mount_points(predicted))) as container:
         chosen, manifest = _choose(cluster, container, target, progress)
         place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
         place, is_beside = replace(place, only=only), False
@@ -229,11 +239,14 @@ def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress)
         other_name = name_beside(Path(place.wanted).name, f"{'replaced' if around else 'restored'}-{stamp}")
         if only or around:
             place = replace(place, other_name=other_name)
-        elif is_beside := restore.exists(place.location) and not replacement.is_empty(cluster, place, today, progress):
+        elif is_beside := restore.exists(place.location) and not replacement.is_empty(
+            repository, place, today, progress
+        ):
             place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
         yield PathRestore(
             cluster=cluster,
             request=request,
+            repository=repository,
             container=container,
             chosen=chosen,
             manifest=manifest,

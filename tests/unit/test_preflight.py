@@ -186,7 +186,7 @@ def remarks_on_uploads(monkeypatch, kind, *, created=None, last_commit=900):
     task.status.read.return_value = Status(contents=(Contents(name="media", files=60, at=1000, is_data=True),))
     task.selection.manifest = task.latest.return_value.manifest = manifest
     monkeypatch.setattr(snapshot, "archive_with_files", bool)
-    monkeypatch.setattr(snapshot.Task, "of", lambda _: task)
+    monkeypatch.setattr(snapshot, "task_of", lambda _: task)
     monkeypatch.setattr(snapshot, "Docker", Mock())
     monkeypatch.setattr(snapshot.volumes, "created_at", lambda _, name: {"shop_media": created}[name])
     commit = datetime.fromtimestamp(last_commit, UTC)
@@ -236,6 +236,7 @@ def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_pa
     planned = PathRestore(
         cluster=Mock(project=tmp_path),
         request=Mock(path=mount.name),
+        repository=Mock(),
         container=Mock(),
         chosen=chosen,
         manifest=MANIFEST,

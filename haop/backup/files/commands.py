@@ -1,25 +1,24 @@
-"""What `haop backup`, its subcommands, `haop restore-point` and `haop acknowledge` do with the application's files."""
+"""What `haop backup`, its subcommands, `haop restore-point` and `haop acknowledge` do with a stack's files."""
 
-import platform
+from collections.abc import Sequence
 from dataclasses import replace
 
-from haop.backup.config import archive_with_files
-from haop.backup.files import findings, jobs, mounts, pause, retention
-from haop.backup.files.protocol import Repair
+from haop.backup.files import findings, mounts
+from haop.backup.files.database_backups import DatabaseBackups, are_snapshots_paused
+from haop.backup.files.emptied import Contents
+from haop.backup.files.protocol import Repair, Taken
 from haop.backup.files.records import Status
 from haop.backup.files.status import StatusStore
-from haop.backup.files.task import Task, wal_position
-from haop.core.cluster import Cluster
-from haop.core.project import Project, audit
+from haop.backup.files.task import Task
 from haop.errors import Degraded, HaopError
-from haop.model.hint import only_up
 from haop.model.text import size
 from haop.system.dialogue import Operator
-from haop.system.tolerance import tolerated
 
 
-def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool = False) -> str | None:
-    """Take the snapshot for the backup or restore point of this name. Return a summary; None if there is none to take.
+def take_snapshot(
+    task: Task, databases: Sequence[DatabaseBackups], name: str, operator: Operator, *, full: bool = False
+) -> str:
+    """Take the snapshot for the backup or restore point of this name, and return a summary.
 
     With `full` it reads every file again, and repairs damage.
 
@@ -27,80 +26,68 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
         Degraded: the snapshot has failed or is not complete, or the repository is damaged or was not checked.
     """
     try:
-        if not (task := _task(cluster, operator)):
-            return None
-        pause.require_going_on(cluster)
+        _require_no_pause(databases)
         before = task.status.read()
-        if repairs := full and bool(before.damage):
-            with operator.step("drop the damaged parts of the snapshots") as report:
-                repairs = task.repository.run(Repair(of_snapshots=False), bool, report)
+        repairs = full and bool(before.damage) and _drop_damaged_data(task, operator)
         with operator.step("back up the application's files") as report:
-            taken = task.take_snapshot(
-                lambda: wal_position(cluster), report, name=name, rereads=full, repairs=repairs, checks=not repairs
-            )
+            taken = task.take_snapshot(databases, report, name=name, rereads=full, repairs=repairs, checks=not repairs)
         if repairs:
             _complete_repair(task, operator)
     except HaopError as error:
-        raise Degraded(f"the application's files were not backed up: {error.message}", hint=error.hint) from error
-    if (after := task.status.read()).lost_at != before.lost_at:
+        raise not_backed_up(error) from error
+    after = task.status.read()
+    if after.lost_at != before.lost_at:
         operator.warn(findings.loss(after), "haop explain file-backup-anew")
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
     if full and after.damage and not (before.damage or taken.refuses_deletion):
-        return take_snapshot(cluster, name, operator, full=True)  # it repairs the damage that this check has found
-    if after.damage:  # also that of an earlier test: snapshots share their data
-        raise Degraded(findings.damage(after), hint=findings.damage_hint(after))
-    if new := task.new_mounts(after, task.containers()):
-        message = f"the snapshot of the application's files lacks new mounts: {', '.join(new)}"
-        raise Degraded(message, hint=mounts.new_mounts_hint(new))
-    if problems := [*taken.problems, *(each.loss for each in taken.lacking)]:
-        message = f"the snapshot of the application's files is not complete: {'; '.join(problems)}"
-        hint = findings.emptied_hint(taken.lacking[-1]) if taken.lacking else "haop explain file-backup-failed"
-        raise Degraded(message, hint=hint)
-    if taken.check.failure:
-        message = f"the application's files were saved, but their snapshots were not checked: {taken.check.failure}"
-        raise Degraded(message, hint="once that reason is gone: haop backup verify")
+        # This snapshot's check has found the damage, so a second one has to repair it.
+        return take_snapshot(task, databases, name, operator, full=True)
+    _require_complete(task, taken, after)
     return f"files: {taken.files} ({size(taken.bytes)}), in {task.repository.description}"
 
 
-def prune(cluster: Cluster, operator: Operator) -> int:
-    """Remove the snapshots that no remaining backup needs, and return their number."""
-    if not (task := _task(cluster, operator)) or pause.is_paused(cluster):
+def not_backed_up(cause: HaopError) -> Degraded:
+    """Return the error of a command that could take no snapshot."""
+    return Degraded(f"the application's files were not backed up: {cause.message}", hint=cause.hint)
+
+
+def prune(task: Task, databases: Sequence[DatabaseBackups], operator: Operator) -> int:
+    """Remove the expired snapshots that no remaining backup needs, and return their number."""
+    if are_snapshots_paused(databases):
         return 0
     with operator.step("remove expired snapshots of the files") as report:
-        return task.prune(lambda: retention.of_cluster(cluster), report)
+        return task.prune(databases, report)
 
 
-def verify(cluster: Cluster, operator: Operator) -> list[str]:
-    """Read all snapshots, and return the problems."""
-    try:
-        if not (task := _task(cluster, operator)):
-            return []
-        with operator.step("verify the snapshots of the files") as report:
-            problem = task.check(report, reads_all=True)
-    except HaopError as error:
-        problem = error.message
-    return [f"files: {problem}"] if problem else []
+def verify(task: Task, operator: Operator) -> str:
+    """Read all snapshots, and return the damage; "" if there is none."""
+    with operator.step("verify the snapshots of the files") as report:
+        return task.check(report, reads_all=True)
 
 
-def acknowledge(project: Project) -> list[str]:
-    """Let the last full snapshots of the emptied mounts expire, and return a line for each loss."""
-    store = StatusStore.of(project)
-    if not (held := store.read().emptied):
-        return []
-    # Without the versions a snapshot is due, whose manifest no longer names the loss.
-    store.update(lambda old: replace(old, emptied=tuple(e for e in old.emptied if e not in held), versions={}))
-    lost = [f"{each.amount} of {each.name}" for each in held]
-    audit.record(project, "acknowledge", f"lost: {'; '.join(lost)}")
-    return [f"{each}; their snapshots expire with the database's backups" for each in lost]
+def acknowledge(store: StatusStore) -> tuple[Contents, ...]:
+    """Let the last full snapshots of the emptied mounts expire, and return what those mounts had."""
+    held = store.read().emptied
+
+    def without_held(status: Status) -> Status:
+        # Without the versions a snapshot is due, whose manifest no longer names the loss.
+        return replace(status, emptied=tuple(loss for loss in status.emptied if loss not in held), versions={})
+
+    if held:
+        store.update(without_held)
+    return held
 
 
-def status(cluster: Cluster) -> Status | None:
-    """Return the status of the file backup; None if it is off, or unknown."""
-    if archive_with_files(cluster.project.spec.sidecars):
-        with tolerated("the age of the files' backup is unknown"):
-            return StatusStore.of(cluster.project).read()
-    return None
+def _require_no_pause(databases: Sequence[DatabaseBackups]) -> None:
+    if are_snapshots_paused(databases):
+        raise HaopError("the database has other data than its backups", hint="haop explain other-data")
+
+
+def _drop_damaged_data(task: Task, operator: Operator) -> bool:
+    """Begin a repair. Return False if the repository is beyond repair, so that the snapshot must begin a new one."""
+    with operator.step("drop the damaged parts of the snapshots") as report:
+        return task.repository.run(Repair(of_snapshots=False), bool, report)
 
 
 def _complete_repair(task: Task, operator: Operator) -> None:
@@ -110,11 +97,16 @@ def _complete_repair(task: Task, operator: Operator) -> None:
             raise HaopError(damage, hint="haop explain file-backup-damaged")
 
 
-def _task(cluster: Cluster, operator: Operator) -> Task | None:
-    if task := Task.of(cluster):
-        jobs.provide_image(operator)
-    elif found := status(cluster):
-        if not cluster.project.spec.hosts or found.machine in {"", platform.node()}:
-            raise HaopError("haop has not examined the application's mounts", hint=only_up("examine them"))
-        operator.warn(f"the application's files are backed up on {found.machine}", "for the files, run this there")
-    return task
+def _require_complete(task: Task, taken: Taken, status: Status) -> None:
+    if status.damage:  # Damage that an earlier test has found counts too, because snapshots share their data.
+        raise Degraded(findings.damage(status), hint=findings.damage_hint(status))
+    if new_mounts := task.new_mounts(status, task.containers()):
+        message = f"the snapshot of the application's files lacks new mounts: {', '.join(new_mounts)}"
+        raise Degraded(message, hint=mounts.new_mounts_hint(new_mounts))
+    if problems := [*taken.problems, *(contents.loss for contents in taken.lacking)]:
+        message = f"the snapshot of the application's files is not complete: {'; '.join(problems)}"
+        hint = findings.emptied_hint(taken.lacking[-1]) if taken.lacking else "haop explain file-backup-failed"
+        raise Degraded(message, hint=hint)
+    if taken.check.failure:
+        message = f"the application's files were saved, but their snapshots were not checked: {taken.check.failure}"
+        raise Degraded(message, hint="once that reason is gone: haop backup verify")

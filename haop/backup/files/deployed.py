@@ -5,11 +5,10 @@ A deployment may come from another folder, through a link, or with other files o
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from haop.application import compose_project, data_mounts, declared, path_origins
 from haop.application.compose_project import ComposeProject
@@ -19,6 +18,7 @@ from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits, is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
+from haop.application.stack import Listed
 from haop.application.users import service_users
 from haop.backup.files import mount_table
 from haop.backup.files.layout import Layout
@@ -33,8 +33,6 @@ from haop.model import saved_text
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 _FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))
 _ENDED = {"created", "exited", "dead", "removing"}
-
-Listed = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +58,7 @@ class Observed:
     volumes: Mapping[str, Listed]  # those that the containers mount, by name
 
 
-def observe(docker: Docker, containers: Sequence[Listed], database: str) -> Observed:
+def observe(docker: Docker, containers: Sequence[Listed], databases: Collection[str]) -> Observed:
     """Inspect these containers, of which the newest comes first. An adopted service has only haop's mounts."""
     own = [{**each} for each in containers if ADOPTED_SERVICE_OF not in each["Labels"]]
     with translate_errors("inspect the application's containers"):
@@ -72,7 +70,7 @@ def observe(docker: Docker, containers: Sequence[Listed], database: str) -> Obse
             image=details["Config"]["Image"],
             pid=details["State"]["Pid"],
             users=tuple(service_users(docker, {}, [each])),
-            data=DataDirectory.of_container(details) if each["Labels"][SERVICE] == database else None,
+            data=DataDirectory.of_container(details) if each["Labels"][SERVICE] in databases else None,
         )
         for each, details in inspected
     )
@@ -148,7 +146,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
             if each["Type"] == "bind":
                 mount = _with_real_folder(mount, each, container, site, folders)
             mounts.append(mount)
-        if container.service != layout.database:
+        if container.service not in layout.databases:
             known = services.get(container.service, {}).get("volumes", ())
             volumes = {each["target"]: each for each in known}
             volumes |= {m["Destination"]: {"target": m["Destination"], "read_only": not m["RW"]} for m in own}
@@ -156,15 +154,19 @@ def follow(layout: Layout, observed: Observed) -> Layout:
             users[container.service] = tuple(sorted({*users.get(container.service, ()), *container.users}))
     mounts += [*_remaining(stack.mounts, mounts, {each.service for each in counted}, site)]
     name = stack.project if compose_project.has_default_name(project) else project.name
-    database = next((each for each in observed.containers if each.data), None)
-    data = database.data if database and database.data and not layout.data.has_node else layout.data
+    databases, limits = layout.databases, _limits_in(project, layout)
+    for service, recorded in layout.databases.items():
+        server = next((other for other in observed.containers if other.service == service and other.data), None)
+        if server and server.data and not recorded.has_node:
+            databases[service] = server.data
+        own_mounts = [mount for mount in mounts if mount.service == service]
+        limits = _with_closed_data(limits, databases[service], server, own_mounts, site)
     return replace(
-        layout,
+        layout.with_databases(databases),
         project=project,
         deployed_at=deployed_at,
         declared=replace(stack, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
-        data=data,
-        limits=_limits(layout, project, data, database, mounts),
+        limits=limits,
         users=users,
         earlier_folders={path: real for path, real in folders.items() if real != os.path.realpath(path)},
     )
@@ -260,23 +262,29 @@ def _remaining(
             yield mount
 
 
-def _limits(
-    layout: Layout,
-    project: ComposeProject,
-    data: DataDirectory,
-    database: Container | None,
-    mounts: Sequence[DeclaredMount],
-) -> MountLimits:
-    """Return the limits for the project's folder, with the database's present data closed."""
+def _limits_in(project: ComposeProject, layout: Layout) -> MountLimits:
+    """Return the limits for the project's folder. A release may have a copy of haop's folder, or a link to it."""
     folder = os.path.realpath(project.folder)
-    limits = replace(layout.limits, folder=folder)
-    if os.path.exists(own := f"{folder}/{layout.own_folder}") and os.path.exists(f"{own}/{CONFIG}"):  # noqa: PTH110 - it never raises
-        limits = replace(limits, closed={**limits.closed, own: Omission.HAOP_FILES})  # a copy or a link in a release
-    for mount in database.listed["Mounts"] if database else ():
-        if database and mount["Source"] == data.volume:
-            limits = limits.with_data(replace(data, volume=_real_folder(mount, database)))
+    limits, own = replace(layout.limits, folder=folder), f"{folder}/{layout.own_folder}"
+    if layout.own_folder and os.path.exists(f"{own}/{CONFIG}"):  # noqa: PTH110 - it never raises
+        return replace(limits, closed={**limits.closed, own: Omission.HAOP_FILES})
+    return limits
+
+
+def _with_closed_data(
+    limits: MountLimits,
+    data: DataDirectory,
+    server: Container | None,
+    mounts: Sequence[DeclaredMount],
+    site: ComposeLocation,
+) -> MountLimits:
+    """Return the limits with one database's present data closed. `server` and `mounts` are that database's."""
+    if server:
+        for mount in server.listed["Mounts"]:
+            if mount["Source"] == data.volume:
+                limits = limits.with_data(replace(data, volume=_real_folder(mount, server)))
     # A renamed folder has taken the data along, but a container or a record still names their former path.
-    for source in (each.source for each in mounts if each.service == layout.database and each.source.startswith("./")):
+    for source in (mount.source for mount in mounts if mount.source.startswith("./")):
         if data.volume.endswith(f"/{os.path.normpath(source)}"):
-            limits = limits.with_data(replace(data, volume=ComposeLocation.of(project).locate(source)))
+            limits = limits.with_data(replace(data, volume=site.locate(source)))
     return limits.with_data(data) if data.volume else limits

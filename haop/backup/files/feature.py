@@ -1,4 +1,4 @@
-"""The hooks of the file backup in commands and in the guard.
+"""The hooks of the file backup: in commands, in the guard and in restores. No other module here knows a cluster.
 
 Each hook imports what it needs: `haop status` loads this module also for a cluster that backs up no files.
 """
@@ -8,19 +8,35 @@ Each hook imports what it needs: `haop status` loads this module also for a clus
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from haop.backup.config import archive_with_files
-from haop.backup.files.records import REPLACEMENT, SELECTION, Status
+from haop.backup.files.records import REPLACEMENT, SELECTION, Selection, Status
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
-from haop.core.project import Project
-from haop.errors import HaopError, Refused
+from haop.core.project import Project, audit
+from haop.core.state.records import pairing
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.config.container import NODE
 from haop.model.finding import Finding
+from haop.model.service import State
 from haop.model.status import ClusterStatus
+from haop.system.clock import scaled
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
+from haop.system.waiting import wait_until
+
+if TYPE_CHECKING:
+    from haop.backup.files.jobs import FileRepository
+    from haop.backup.files.protocol import RetainedBackup
+    from haop.backup.files.task import Task
+    from haop.system.dialogue import Operator
+
+_LOOK_SECONDS = 30.0
+_START_SECONDS = 30.0  # A deployment makes a snapshot due while the image may still be creating an empty database.
 
 
 class FileBackupFeature(Feature):
@@ -42,7 +58,7 @@ class FileBackupFeature(Feature):
             from haop.backup.files import replacement
 
             with tolerated("containers of the application may still be stopped"):
-                replacement.finish(cluster, progress)
+                replacement.finish(repository_of(cluster), project.records, progress)
         archive = archive_with_files(project.spec.sidecars)
         if not project.uses_folder or not (
             archive or project.spec.application.hosts_endpoint or SELECTION.exists(project)
@@ -53,7 +69,7 @@ class FileBackupFeature(Feature):
 
         with tolerated("the backup of the application's files was not set up", HaopError, OSError):
             if archive:
-                setup.refresh(cluster, archive, progress)
+                setup.refresh(project, cluster.secrets.values, archive, progress)
                 return
             if SELECTION.exists(project):
                 setup.turn_off(project)
@@ -63,9 +79,7 @@ class FileBackupFeature(Feature):
         """Return the thread with the schedule of the snapshots."""
         if not archive_with_files(cluster.project.spec.sidecars):
             return {}
-        from haop.backup.files import schedule
-
-        return {"file backup": schedule.supervise}
+        return {"file backup": _run_schedule}
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Return the problems of the snapshots, and the mounts that they lack."""
@@ -73,21 +87,24 @@ class FileBackupFeature(Feature):
             return ()
         from haop.backup.files import findings
         from haop.backup.files.status import StatusStore
-        from haop.backup.files.task import Task
 
-        found = StatusStore.of(cluster.project).read()
-        if task := Task.of(cluster):
-            found = replace(found, new_mounts=task.new_mounts(found, task.containers()))
+        recorded = StatusStore.of(cluster.project).read()
+        if task := task_of(cluster):
+            recorded = replace(recorded, new_mounts=task.new_mounts(recorded, task.containers()))
         is_local = bool(task) or not cluster.project.spec.hosts
-        return findings.assess(found, archive.files_seconds, time.time(), is_local=is_local)
+        return findings.assess(recorded, archive.files_seconds, time.time(), is_local=is_local)
 
     def acknowledge_alone(self, project: Project) -> Iterable[str]:
         """Accept that mounts were emptied, and return a line for each loss."""
         if not archive_with_files(project.spec.sidecars):
             return ()
         from haop.backup.files import commands
+        from haop.backup.files.status import StatusStore
 
-        return commands.acknowledge(project)
+        losses = [f"{held.amount} of {held.name}" for held in commands.acknowledge(StatusStore.of(project))]
+        if losses:
+            audit.record(project, "acknowledge", f"lost: {'; '.join(losses)}")
+        return [f"{loss}; their snapshots expire with the database's backups" for loss in losses]
 
     def files_backed_up_at(self, cluster: Cluster) -> datetime | None:
         """Return when the newest snapshot began."""
@@ -117,3 +134,115 @@ class FileBackupFeature(Feature):
 
 
 FEATURE = FileBackupFeature()
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterBackups:
+    """The `DatabaseBackups` of a cluster."""
+
+    cluster: Cluster
+
+    def wal_position(self) -> str:
+        """Return the primary's position, by which a restore to an LSN chooses its snapshot; "" if it is unknown."""
+        with suppress(HaopError, OSError):  # The files matter also while the database is down.
+            if primary := self.cluster.engine.observe().primary:
+                return f"{primary.server.timeline}:{primary.server.lsn}"
+        return ""
+
+    def retained_backups(self) -> tuple["RetainedBackup", ...]:
+        """Ask the backup service which backups it keeps, also from before an upgrade; only it has the rules.
+
+        Returns none until `haop up` if the service is stopped or outdated. Raises `HaopError` if its script fails.
+        """
+        from haop.backup.files import retention
+        from haop.backup.service import BackupService
+
+        with suppress(Refused):  # `haop status` reports a service that is stopped or outdated.
+            service = BackupService.of(self.cluster)
+            lines = service.run("retention").splitlines()
+            if f"place {service.archive.repository}" in lines:
+                return retention.parse(lines)
+        return ()
+
+    def has_other_data(self) -> bool:
+        """Return whether a protected container has other data; if it does not answer, whether it last had them."""
+        if not self.cluster.project.spec.container:
+            return False
+        from haop.backup.files.status import StatusStore
+
+        store = StatusStore.of(self.cluster.project)
+
+        def is_settled() -> bool:
+            status = self.cluster.engine.observe()
+            service = status.node(NODE).service
+            if service.other_data or status.primary:
+                store.update(lambda old: replace(old, is_paused=bool(service.other_data)))
+                return True
+            return service.state is not State.RUNNING
+
+        with suppress(DeadlineExceeded):  # The files matter also while the database is down.
+            wait_until(is_settled, deadline=_START_SECONDS, pause=1, waiting_for="the database")
+        return store.read().is_paused
+
+
+def task_of(cluster: Cluster) -> "Task | None":
+    """Return the task of a cluster's stack; None unless this machine backs up its files."""
+    from haop.backup.files import of_project
+
+    return of_project.task(cluster.project, cluster.secrets.values)
+
+
+def repository_of(cluster: Cluster) -> "FileRepository":
+    """Return the repository to which the snapshots of a cluster's stack go."""
+    from haop.backup.files import of_project
+
+    return of_project.repository(cluster.project, cluster.secrets.values)
+
+
+def latest_selection(cluster: Cluster) -> Selection | None:
+    """Return the mounts of a cluster's stack as they were last found; None unless this machine backs them up."""
+    from haop.backup.files import of_project
+
+    return of_project.latest_selection(cluster.project, cluster.secrets.values)
+
+
+def take_snapshot(cluster: Cluster, name: str, operator: "Operator", *, full: bool = False) -> str | None:
+    """Do what `commands.take_snapshot` does; None if this machine backs up no files of the cluster's stack."""
+    from haop.backup.files import commands, of_project
+
+    try:
+        task = of_project.task_for_command(cluster.project, cluster.secrets.values, operator)
+    except HaopError as error:
+        raise commands.not_backed_up(error) from error
+    return commands.take_snapshot(task, [ClusterBackups(cluster)], name, operator, full=full) if task else None
+
+
+def prune(cluster: Cluster, operator: "Operator") -> int:
+    """Remove the snapshots that no remaining backup of the cluster needs, and return their number."""
+    from haop.backup.files import commands, of_project
+
+    task = of_project.task_for_command(cluster.project, cluster.secrets.values, operator)
+    return commands.prune(task, [ClusterBackups(cluster)], operator) if task else 0
+
+
+def verify(cluster: Cluster, operator: "Operator") -> list[str]:
+    """Read all snapshots of the cluster's stack, and return the problems."""
+    from haop.backup.files import commands, of_project
+
+    try:
+        task = of_project.task_for_command(cluster.project, cluster.secrets.values, operator)
+        problem = commands.verify(task, operator) if task else ""
+    except HaopError as error:
+        problem = error.message
+    return [f"files: {problem}"] if problem else []
+
+
+def _run_schedule(cluster: Cluster, until: threading.Event) -> None:
+    from haop.backup.files import of_project, schedule
+
+    while not until.wait(scaled(_LOOK_SECONDS)):
+        stage = pairing.stage_of(cluster.project.records)
+        if stage is not None and not stage.claims_writes:
+            continue
+        if task := of_project.task(cluster.project, cluster.secrets.values):
+            schedule.run_due_jobs(task, [ClusterBackups(cluster)])

@@ -8,7 +8,8 @@ from haop.backup.files.choice import moment
 from haop.backup.files.emptied import Contents
 from haop.backup.files.mounts import new_mounts_hint
 from haop.backup.files.records import Status
-from haop.backup.files.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST
+from haop.backup.files.retention import DAY
+from haop.backup.files.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds

@@ -5,10 +5,10 @@ import os
 import secrets
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 from haop.backup.config import Offsite
 from haop.backup.files.manifest import ROOT
@@ -50,10 +50,10 @@ _CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETGID", "SETUID"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileRepository:
-    """restic's repository of one project: in the offsite store, or else in the folder for backups."""
+    """restic's repository of one stack: in the offsite store, or else in the folder for backups."""
 
-    cluster: str
-    cluster_id: str
+    cluster: str  # The names of the jobs' containers begin with this; it need not be a cluster's name.
+    cluster_id: str  # Each snapshot has this as its host.
     store: Store | None
     folder: str | None = None
 
@@ -68,6 +68,10 @@ class FileRepository:
         if not self.store:
             return ""
         return self.store.sftp.known_host if self.store.sftp else self.store.endpoint.rstrip("/")
+
+    def detached(self) -> Self:
+        """Return the runner of the jobs that need no snapshot, and so must not fail with the store or the disk."""
+        return replace(self, store=None, folder=None)
 
     def is_busy(self) -> bool:
         """Return whether a job that writes is running."""

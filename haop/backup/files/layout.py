@@ -1,7 +1,7 @@
 """The facts from which the mounts are selected. `haop up` stores them, because the guard cannot run Compose."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Self
 
 from haop.application.compose_project import ComposeProject
@@ -27,8 +27,9 @@ class Layout:
     project: ComposeProject
     deployed_at: float = 0  # when the container that has named the project was created
     declared: DeclaredProject  # each service with only its image and its volumes
-    database: str  # the service
-    data: DataDirectory
+    database: str = ""  # The service of the first database; empty if the stack has none.
+    data: DataDirectory | None = None  # The place of that database.
+    further_databases: Mapping[str, DataDirectory] = field(default_factory=dict)
     limits: MountLimits
     users: Mapping[str, tuple[int, ...]]  # of each service
     anonymous: tuple[str, ...] = ()  # the volumes that services without a container will get from their images
@@ -38,12 +39,24 @@ class Layout:
     user: int  # the operator
     group: int
     home: str
-    own_folder: str  # the name of haop's project folder
+    own_folder: str  # The name of haop's project folder; empty if the stack has none.
 
     @classmethod
     def of(cls, selection: Selection) -> Self | None:
         """Return the facts behind a selection; None if 0.5.0 has made it."""
         return converted(selection.layout, cls) if selection.layout else None
+
+    @property
+    def databases(self) -> dict[str, DataDirectory]:
+        """The place of each database, by its service."""
+        return {self.database: self.data, **self.further_databases} if self.data else {}
+
+    def with_databases(self, databases: Mapping[str, DataDirectory]) -> Self:
+        """Return the layout with these databases, in their order."""
+        if not databases:
+            return replace(self, database="", data=None, further_databases={})
+        (service, data), *further = databases.items()
+        return replace(self, database=service, data=data, further_databases=dict(further))
 
     @property
     def site(self) -> ComposeLocation:

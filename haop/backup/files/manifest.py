@@ -39,7 +39,8 @@ class Manifest:
 
     project: dict[str, Any]  # the fields of `ComposeProject`
     project_name: str  # as `DeclaredProject` has it
-    database: str  # the service
+    database: str = ""  # The service of the first database; empty if the stack has none.
+    further_databases: tuple[str, ...] = ()
     data_path: str = "."  # of its `PGDATA` in its volume; any other than "." leaves room for the application's files
     user: int  # the operator
     group: int
@@ -56,6 +57,11 @@ class Manifest:
     path_checksums: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # of the mounts with few files
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
+
+    @property
+    def databases(self) -> tuple[str, ...]:
+        """The services of all databases."""
+        return (self.database, *self.further_databases) if self.database else ()
 
     def mount_of(self, path: str) -> Mount:
         """Return the innermost mount that has this path of the snapshot."""

@@ -9,6 +9,7 @@ from typing import Any
 
 from haop.application.data_mounts import SERVICE
 from haop.application.mount_limits import is_below, is_in
+from haop.application.stack import Stack
 from haop.application.stopping import await_dependencies
 from haop.backup.files.restore import Place
 from haop.clients.docker import file_workers, other_project
@@ -37,12 +38,13 @@ class Users:
         return sorted({*self.running.values()})
 
 
-def find(place: Place, project: str, database: str, bound: Mapping[str, str], *, is_sqlite: bool) -> Users:
+def find(place: Place, stack: Stack, bound: Mapping[str, str], *, is_sqlite: bool) -> Users:
     """Return the users of the place's wanted path. `bound` has the folder of each volume that stands for one.
 
     Raises:
         Refused: a container that haop could not start again writes there, or a container has a SQLite file's journal.
     """
+    project, databases = stack.project.name, stack.database_services
     docker, users = Docker(), Users({}, set(), set())
     with closing(docker.client), translate_errors("list containers"):
         listed = [each for each in docker.client.containers(all=True) if _OF_HAOP.isdisjoint(each["Labels"])]
@@ -54,7 +56,7 @@ def find(place: Place, project: str, database: str, bound: Mapping[str, str], *,
             is_own = labels.get(_PROJECT) == project and labels.get(_ONE_OFF) == "False"
             if is_own and is_sqlite:
                 _require_no_journal(docker, container, [mount for source, mount in mounts if source == place.wanted])
-            if is_own and labels[SERVICE] == database:
+            if is_own and labels[SERVICE] in databases:
                 if any(is_in(source, place.wanted) and not mount["RW"] for source, mount in mounts):
                     users.others.add(name)
             elif is_own and other_project.runs(container):
@@ -72,8 +74,8 @@ def find(place: Place, project: str, database: str, bound: Mapping[str, str], *,
     shared = {f"container:{each}" for each in users.running}
     for container in filter(other_project.runs, listed):
         labels = container["Labels"]
-        is_own = labels.get(_PROJECT) == project and labels.get(_ONE_OFF) == "False" and labels[SERVICE] != database
-        if is_own and container["HostConfig"]["NetworkMode"] in shared:
+        is_own = labels.get(_PROJECT) == project and labels.get(_ONE_OFF) == "False"
+        if is_own and labels[SERVICE] not in databases and container["HostConfig"]["NetworkMode"] in shared:
             users.running[container["Id"]] = labels[SERVICE]
     return users
 

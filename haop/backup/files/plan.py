@@ -7,10 +7,10 @@ from haop.application import sizes
 from haop.application.mount_names import COMPOSE_FOLDER, unused_entries
 from haop.application.omissions import Omission
 from haop.application.sizes import Size
+from haop.application.stack import Stack
 from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.backup.files import mounts
 from haop.backup.files.manifest import outermost
-from haop.backup.files.mounts import Application
 from haop.backup.files.records import Selection
 from haop.backup.files.selection import EXCLUDED
 from haop.errors import HaopError, Refused
@@ -46,9 +46,9 @@ class FilesPlan:
             yield f"other databases are read while in use, and may be inconsistent: {', '.join(names)}"
 
 
-def make(application: Application, repository: str, exclude: Sequence[str], image: str) -> FilesPlan:
+def make(stack: Stack, repository: str, exclude: Sequence[str], image: str) -> FilesPlan:
     """Select and measure the mounts, in a container of `image`. Refuses an entry of `exclude` that names nothing."""
-    selection = mounts.select(application, repository, exclude, None)
+    selection = mounts.select(stack, repository, exclude, None)
     manifest = selection.manifest
     names = [each.name for each in manifest.mounts]
     if unused := unused_entries(exclude, [*names, *selection.omitted]):

@@ -121,7 +121,7 @@ class Prune:
     """Remove the expired snapshots. The result is their number."""
 
     keep_seconds: float
-    backups: tuple[RetainedBackup, ...] = ()  # none: they are on another machine
+    backups: tuple[RetainedBackup, ...] = ()  # Empty if there is no database, or its backups are on another machine.
     moments: tuple[float, ...] = ()  # further times whose snapshots stay beyond `keep_seconds`
 
 

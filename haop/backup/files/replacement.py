@@ -9,54 +9,52 @@ import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import Self
 
 from haop.application.data_directory import DataDirectory, patterns_in
 from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import excluded_in
 from haop.application.omissions import Omission
+from haop.application.stack import Stack
 from haop.backup.config import Archive
 from haop.backup.files import mounts, path_users, restore
 from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.mounts import Application
 from haop.backup.files.path_users import Users
 from haop.backup.files.protocol import FindFiles, RestoredFiles, Settle, Swap
 from haop.backup.files.records import REPLACEMENT, Replacement, Selection
 from haop.backup.files.restore import Place
-from haop.backup.files.task import repository_of
 from haop.clients.docker import file_workers, listing
 from haop.clients.docker.daemon import Docker
-from haop.core.cluster import Cluster
 from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
 from haop.model.hint import only_up
 from haop.system.progress import Progress
 
 _LOG = logging.getLogger(__name__)
-_PLACE, _KEPT = "/place", "/kept"  # in the container
+_PLACE, _KEPT = "/place", "/kept"  # These are mount points of the container.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Surroundings:
-    """What this machine has around the application's files today."""
+    """What this machine has around a stack's files today."""
 
-    application: Application
-    closed: Mapping[str, str]  # the paths of PostgreSQL and of haop, with the reason
+    stack: Stack
+    closed: Mapping[str, str]  # The paths of PostgreSQL and of haop, each with the reason.
     selection: Selection
     exclude: Sequence[str]
 
     @classmethod
-    def of(cls, application: Application, archive: Archive, today: Selection | None) -> Self:
-        """Examine the application. `today` is None if its files are no longer backed up."""
-        selection = today or mounts.select(application, archive.repository, archive.exclude, None)
-        closed = {**selection.closed, **dict.fromkeys(_database_paths(application), Omission.DATABASE_DATA)}
-        if (override := application.override) and not override.copy:
+    def of(cls, stack: Stack, archive: Archive, today: Selection | None) -> Self:
+        """Examine the stack. `today` is None if its files are no longer backed up."""
+        selection = today or mounts.select(stack, archive.repository, archive.exclude, None)
+        closed = {**selection.closed, **dict.fromkeys(_database_paths(stack), Omission.DATABASE_DATA)}
+        if (override := stack.override) and not override.copy:
             closed[override.file] = Omission.HAOP_FILES
-        return cls(application=application, closed=closed, selection=selection, exclude=archive.exclude)
+        return cls(stack=stack, closed=closed, selection=selection, exclude=archive.exclude)
 
     def why_closed(self, path: str) -> str | None:
         """Return why a path must never be replaced; None if it may be."""
@@ -66,9 +64,9 @@ class Surroundings:
 
     def users(self, place: Place, manifest: Manifest) -> Users:
         """Return the containers that use the place's wanted path; see `path_users.find`."""
-        layout, application = Layout.of(self.selection), self.application
-        bound, is_sqlite = layout.limits.bound if layout else {}, place.is_sqlite(manifest)
-        return path_users.find(place, application.project.name, application.database, bound, is_sqlite=is_sqlite)
+        layout = Layout.of(self.selection)
+        bound = layout.limits.bound if layout else {}
+        return path_users.find(place, self.stack, bound, is_sqlite=place.is_sqlite(manifest))
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,40 +75,47 @@ class Replaced:
 
     files: RestoredFiles
     users: Users
-    has_kept: bool  # there were present files
+    has_kept: bool  # The path had files, which are kept under the other name.
 
 
-def is_empty(cluster: Cluster, place: Place, today: Selection | None, progress: Progress) -> bool:
+def is_empty(repository: FileRepository, place: Place, today: Selection | None, progress: Progress) -> bool:
     """Return whether a mount that exists is a folder or volume without a file of the application."""
     if place.mount.is_file:
         return False
     with progress.step("look at the present files") as report:
         closed = _patterns(place.location, today.closed, today.private_prefixes) if today else ()
         job = FindFiles(top=_PLACE, closed=closed)
-        return not _plain(cluster).run(job, bool, report, read_only={place.location: _PLACE})
+        return not repository.detached().run(job, bool, report, read_only={place.location: _PLACE})
 
 
 def run(
-    cluster: Cluster, chosen: Choice, manifest: Manifest, place: Place, *, around: Surroundings, progress: Progress
+    repository: FileRepository,
+    chosen: Choice,
+    manifest: Manifest,
+    place: Place,
+    *,
+    around: Surroundings,
+    records: Path,
+    progress: Progress,
 ) -> Replaced | None:
     """Replace the place's wanted path, and keep the present files under the place's other name.
 
-    The caller holds the project's lock. The result is None if the snapshot lacks the path.
+    The caller holds the lock of the folder `records`. The result is None if the snapshot lacks the path.
     """
-    project, record = cluster.project, _record(place, around.application.project.name)
-    REPLACEMENT.write(project, record)
+    record = _record(place, around.stack.project.name)
+    REPLACEMENT.write(records, record)
     try:
-        files = restore.run(repository_of(cluster), chosen, manifest, [place], progress, stages_only=True)
+        files = restore.run(repository, chosen, manifest, [place], progress, stages_only=True)
         if not files.found:
             return None
         users = around.users(place, manifest)  # the download may have taken hours
-        REPLACEMENT.write(project, record := replace(record, stopped=users.running))
+        REPLACEMENT.write(records, record := replace(record, stopped=users.running))
         _stop(record, progress)
         with progress.step("put the files into place") as report:
             job = _swap_job(record, place, manifest, around)
-            has_kept = _plain(cluster).run(job, bool, report, writable=record.mounts)
+            has_kept = repository.detached().run(job, bool, report, writable=record.mounts)
         _remove_unused_volume(record, has_kept=has_kept)
-        REPLACEMENT.write(project, replace(record, is_settled=True))
+        REPLACEMENT.write(records, replace(record, is_settled=True))
         return Replaced(files, users, has_kept)
     except Refused:
         raise
@@ -118,42 +123,41 @@ def run(
         hint = "correct that, and repeat the command; without --replace, it restores a copy beside the present files"
         raise HaopError(f"{record.path} was not replaced: {error.message}", hint=hint) from error
     finally:
-        finish(cluster, progress)
+        finish(repository, records, progress)
 
 
-def finish(cluster: Cluster, progress: Progress) -> None:
+def finish(repository: FileRepository, records: Path, progress: Progress) -> None:
     """End the recorded replacement, if there is one: take it back unless it is complete, and start its containers.
 
-    The caller holds the project's lock.
+    The caller holds the lock of the folder `records`.
     """
-    project = cluster.project
-    if not (record := REPLACEMENT.read(project)):
+    if not (record := REPLACEMENT.read(records)):
         return
     try:
         if not record.is_settled and restore.exists(next(iter(record.mounts))):
             _stop(record, progress)  # Docker may have started them at a boot
             with progress.step("clean up") as report:
                 job = Settle(top=record.top, only=record.only, kept=record.kept)
-                has_kept = _plain(cluster).run(job, bool, report, writable=record.mounts)
+                has_kept = repository.detached().run(job, bool, report, writable=record.mounts)
             _remove_unused_volume(record, has_kept=has_kept)
             if has_kept:
                 _LOG.warning("the interrupted restore has replaced %s, and kept it as %s", record.path, record.kept_as)
-        REPLACEMENT.write(project, replace(record, is_settled=True))
-        stage = pairing.stage_of(project.records)
+        REPLACEMENT.write(records, replace(record, is_settled=True))
+        stage = pairing.stage_of(records)
         if record.stopped and (stage is None or stage.claims_writes):
             with progress.step(f"start {record.services}"):
                 path_users.start(record.project, record.stopped)
     except HaopError as error:
         message = f"the restore of {record.path} is not finished: {error.message}"
         raise HaopError(message, hint=only_up("correct that; then")) from error
-    REPLACEMENT.remove(project)
+    REPLACEMENT.remove(records)
 
 
-def _database_paths(application: Application) -> Iterator[str]:
-    """Yield the data directory that the database's container has now, which may be newer than the selection."""
+def _database_paths(stack: Stack) -> Iterator[str]:
+    """Yield the data directories that the databases' containers have now, which may be newer than the selection."""
     with closing(Docker().client) as client:
-        container = listing.of_service(client, application.project.name, application.database)
-        for _, details in listing.inspected(client, [container] if container else []):
+        containers = (listing.of_service(client, stack.project.name, service) for service in stack.database_services)
+        for _, details in listing.inspected(client, filter(None, containers)):
             if data := DataDirectory.of_container(details):
                 yield from data.paths(data.volume)
 
@@ -175,11 +179,13 @@ def _swap_job(record: Replacement, place: Place, manifest: Manifest, around: Sur
     def relative(path: str) -> str:
         return str(PurePosixPath(path).relative_to(place.folder))
 
-    inner = [each for each in around.selection.manifest.mounts if is_in(each.location, place.folder)]
-    exclude = {*around.exclude, *manifest.left_out}  # those of today, and those of the snapshot
-    names = {place.mount.name: place.folder} | {each.name: each.location for each in inner}
+    inner = [mount for mount in around.selection.manifest.mounts if is_in(mount.location, place.folder)]
+    exclude = {*around.exclude, *manifest.left_out}  # A path stays if it is excluded today, or was at the snapshot.
+    tops = {place.mount.name: place.folder} | {mount.name: mount.location for mount in inner}
     excluded = [
-        f"{glob.escape(relative(top))}/{each}" for name, top in names.items() for each in excluded_in(name, exclude)
+        f"{glob.escape(relative(top))}/{pattern}"
+        for name, top in tops.items()
+        for pattern in excluded_in(name, exclude)
     ]
     return Swap(
         top=record.top,
@@ -187,14 +193,14 @@ def _swap_job(record: Replacement, place: Place, manifest: Manifest, around: Sur
         kept=record.kept,
         closed=_patterns(place.folder, around.closed, around.selection.private_prefixes),
         excluded=(*excluded, *_patterns(place.folder, around.selection.private)),
-        mounts=tuple(relative(each.location) for each in inner),
+        mounts=tuple(relative(mount.location) for mount in inner),
         is_sqlite=place.is_sqlite(manifest),
     )
 
 
 def _patterns(folder: str, paths: Iterable[str], prefixes: Iterable[str] = ()) -> tuple[str, ...]:
     """Return the patterns, relative to a folder, of these paths in it, and of its paths with these beginnings."""
-    inner = (glob.escape(each.removeprefix(f"{folder}/")) for each in paths if is_below(each, folder))
+    inner = (glob.escape(path.removeprefix(f"{folder}/")) for path in paths if is_below(path, folder))
     return (*inner, *patterns_in(folder, prefixes))
 
 
@@ -208,8 +214,3 @@ def _remove_unused_volume(record: Replacement, *, has_kept: bool) -> None:
     for volume, target in record.mounts.items():
         if target == _KEPT and not has_kept:
             file_workers.remove_volume(Docker(), volume)
-
-
-def _plain(cluster: Cluster) -> FileRepository:
-    """Return the runner of the jobs that need no snapshot, and so must not fail with the store."""
-    return replace(repository_of(cluster), store=None, folder=None)

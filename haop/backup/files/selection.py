@@ -7,6 +7,7 @@ from dataclasses import asdict
 from typing import Any
 
 from haop.application import data_mounts, input_files, mount_limits
+from haop.application.data_directory import WHOLE
 from haop.application.data_mounts import SERVICE, DataMount
 from haop.application.declared import ComposeLocation, DeclaredProject, anonymous_name
 from haop.application.mount_limits import MountLimits, is_in
@@ -38,7 +39,7 @@ def choose(
     A mount whose files cannot be backed up is not among the known ones: only `haop up` accepts that.
     """
     stack, site, limits, users = layout.declared, layout.site, layout.limits, layout.users
-    others = [each for each in containers if each["Labels"].get(SERVICE) != layout.database]
+    others = [each for each in containers if each["Labels"].get(SERVICE) not in layout.databases]
     folders, omitted = data_mounts.classify_mounts(stack, site, limits, others)
     omitted |= dict.fromkeys(layout.anonymous, Omission.ANONYMOUS)
     found = [_folder(each, stack, users, earlier) for each in folders]
@@ -68,7 +69,8 @@ def choose(
             project=asdict(layout.project),
             project_name=stack.project,
             database=layout.database,
-            data_path=layout.data.path,
+            further_databases=tuple(layout.further_databases),
+            data_path=layout.data.path if layout.data else WHOLE,
             user=layout.user,
             group=layout.group,
             mounts=chosen,

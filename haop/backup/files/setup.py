@@ -4,23 +4,22 @@ import logging
 import math
 import platform
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 from haop.application.mount_names import unused_entries
+from haop.application.stack_record import stack_of
 from haop.backup.config import Archive, Offsite
-from haop.backup.files import emptied, jobs, mounts, timer
+from haop.backup.files import emptied, jobs, mounts, of_project, timer
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.mounts import Application
 from haop.backup.files.records import SELECTION, Selection, Status
 from haop.backup.files.selection import EXCLUDED
 from haop.backup.files.status import StatusStore, save_selection, saved_selection
-from haop.backup.files.task import INCOMPLETE, Task, latest_selection, with_problem
+from haop.backup.files.task import INCOMPLETE, Task, with_problem
 from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker import file_workers
 from haop.clients.docker.daemon import Docker
-from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.core.runtimes.hosts import ssh
 from haop.errors import HaopError
@@ -36,29 +35,33 @@ def config_edit(exclude: Sequence[str], *, is_on: bool) -> Edit:
     return Edit(CONFIG, partial(toml_text.with_table, table=Archive.name, values=values))
 
 
-def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
+def refresh(project: Project, variables: Mapping[str, str], archive: Archive, progress: Progress) -> None:
     """Select the application's present mounts, and let the schedule go on with them."""
-    project, store = cluster.project, StatusStore.of(cluster.project)
+    store = StatusStore.of(project)
     earlier = SELECTION.read(project)
     if project.spec.hosts and not earlier and (machine := store.read().machine):
         if machine != platform.node():
             return  # this machine has joined, and the first one has the files
         earlier = saved_selection(project)
     with tolerated("the mounts to back up were not examined"):
-        if application := Application.of(project):
-            selection = mounts.select(
-                application, archive.repository, archive.exclude, latest_selection(cluster) or earlier
-            )
+        if stack := stack_of(project):
+            latest = of_project.latest_selection(project, variables) or earlier
+            selection = mounts.select(stack, archive.repository, archive.exclude, latest)
             SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
             _report_changes(earlier, selection, archive.exclude)
             store.update(partial(_with_selection, selection=selection))
-    if task := Task.of(cluster):
-        jobs.provide_image(progress)
-        place = task.repository
-        store.update(lambda status: _on_server(_resumed(status, place.description), place.server))
+    if task := of_project.task(project, variables):
+        resume(task, progress)
         if project.spec.hosts:
             save_selection(project, task.selection)
             timer.start(task)
+
+
+def resume(task: Task, progress: Progress) -> None:
+    """Let the schedule begin or go on with a task, on this machine. Snapshots in another repository do not count."""
+    jobs.provide_image(progress)
+    repository = task.repository
+    task.status.update(lambda status: _on_server(_resumed(status, repository.description), repository.server))
 
 
 def hand_over(old: Project, new: Project) -> None:

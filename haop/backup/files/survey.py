@@ -1,21 +1,15 @@
-"""The job that selects the mounts anew before a snapshot.
+"""The job that selects the mounts anew before a snapshot, because a deployment does not tell haop.
 
-Symbolic links decide what a path is, and the guard sees none of the machine's folders. So the job's container has
-the machine's root, read-only, and reads only names, links and the Compose files.
+Symbolic links decide what a path is, and the guard sees none of the machine's folders. So the job runs in a container
+that has the machine's root; see `worker/machine_root.py`. It reads only names, links and the Compose files.
 """
 
-import codecs
-import os
-import sys
 from dataclasses import dataclass, replace
 
-from haop.application import yaml_nodes
 from haop.backup.files import deployed, selection
 from haop.backup.files.deployed import Observed
 from haop.backup.files.layout import Layout
-from haop.backup.files.protocol import HOST
 from haop.backup.files.records import Selection
-from haop.core.project import env_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,33 +20,28 @@ class Survey:
     observed: Observed
     exclude: tuple[str, ...]
 
+    @property
+    def layout(self) -> Layout:
+        """The facts behind the latest selection."""
+        layout = Layout.of(self.latest)
+        assert layout, "a selection without its facts cannot be made again"
+        return layout
+
 
 @dataclass(frozen=True, slots=True)
 class Surveyed:
-    # None: the latest one stays. The Compose folder is gone, Docker runs in a virtual machine, or a link is not
-    # trusted; the snapshot reports such a link.
+    """The present mounts; None if the latest selection must stay."""
+
     selection: Selection | None
 
 
 def run(job: Survey) -> Surveyed:
-    """Run the job in its container. The process can do nothing else afterwards."""
-    layout = Layout.of(job.latest)
-    assert layout
-    _enter_machine(layout.home)
-    layout = deployed.follow(layout, job.observed)
-    if not deployed.is_on_disk(layout.project) or deployed.has_untrusted_link(job.latest, layout, job.observed):
-        return Surveyed(None)
-    chosen = selection.choose(layout, [each.listed for each in job.observed.containers], job.exclude, job.latest)
+    """Select the mounts. The process must see the machine's files at their own paths."""
+    layout = deployed.follow(job.layout, job.observed)
+    if not deployed.is_on_disk(layout.project):
+        return Surveyed(None)  # The Compose folder is gone, or Docker runs in a virtual machine.
+    if deployed.has_untrusted_link(job.latest, layout, job.observed):
+        return Surveyed(None)  # The snapshot reports the link.
+    containers = [container.listed for container in job.observed.containers]
+    chosen = selection.choose(layout, containers, job.exclude, job.latest)
     return Surveyed(replace(chosen, machine=job.latest.machine, repository=job.latest.repository))
-
-
-def _enter_machine(home: str) -> None:
-    # These import their libraries at the first call. Afterwards the paths of Python would lead to the machine's files.
-    yaml_nodes.parse("a: b")
-    env_file.values("A=b")
-    for encoding in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"):
-        codecs.lookup(encoding)
-    sys.path.clear()
-    os.environ["HOME"] = home
-    os.chroot(HOST)
-    os.chdir("/")

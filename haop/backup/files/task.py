@@ -1,28 +1,25 @@
-"""The file backup of one cluster, and its jobs. Each job records its result in the status."""
+"""The backup of one stack's files, and its jobs. Each job records its result in the status."""
 
 import hashlib
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
-from typing import Any, Self
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field, replace
 
-from haop.application import data_mounts, images
 from haop.application.containers import settings_digest
 from haop.application.data_directory import patterns_in
-from haop.application.data_mounts import SERVICE
-from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
-from haop.backup.config import Archive, Offsite, archive_with_files
-from haop.backup.files import deployed, emptied, jobs, mounts
+from haop.application.stack import Listed, ObservedStack, Stack, mount_sources, service_of
+from haop.backup.config import Archive
+from haop.backup.files import deployed, emptied, mounts, retention
+from haop.backup.files.database_backups import DatabaseBackups, wal_position
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
     HOST,
     NAME,
-    PAIRED,
     PREVIOUS,
     PREVIOUS_END,
     REHEARSAL,
@@ -30,58 +27,33 @@ from haop.backup.files.protocol import (
     Check,
     Inspect,
     Prune,
-    RetainedBackup,
     SnapshotsLost,
     Take,
     Taken,
 )
-from haop.backup.files.records import SELECTION, Selection, Status
+from haop.backup.files.records import Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
 from haop.clients.docker import file_workers, listing, volumes
-from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
-from haop.core.cluster import Cluster
-from haop.core.project.names import ID_KEY
 from haop.errors import HaopError
 from haop.guard import config as guard
-from haop.model.application_report import Image
 
-DAY = 24 * 3600
-SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # the keys of `Status.problems`
+SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # The keys of `Status.problems`.
 
 Report = Callable[[str], None]
-Retained = Callable[[], tuple[RetainedBackup, ...]]  # see `retention.of_cluster`
-Listed = Sequence[Mapping[str, Any]]  # containers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Task:
-    """All that the jobs need of a cluster's configuration."""
+    """A stack, the place for its snapshots, and the rules for them. The timer gets it as JSON."""
 
+    stack: Stack
     repository: FileRepository
-    selection: Selection
-    archive: Archive
+    selection: Selection  # The mounts that the operator has accepted.
+    archive: Archive  # The intervals, the retention and the exclusions.
     status: StatusStore
-    tags: Mapping[str, str]  # of all its snapshots
-
-    @classmethod
-    def of(cls, cluster: Cluster) -> Self | None:
-        """Return the task of a cluster; None unless this machine backs up its application's files."""
-        project = cluster.project
-        if not ((archive := archive_with_files(project.spec.sidecars)) and (selection := SELECTION.read(project))):
-            return None
-        return cls(
-            repository=repository_of(cluster),
-            selection=selection,
-            archive=archive,
-            status=StatusStore.of(project),
-            tags={
-                tag: "yes"
-                for tag, applies in ((REHEARSAL, project.spec.rehearsal), (PAIRED, project.spec.has_link))
-                if applies
-            },
-        )
+    tags: Mapping[str, str] = field(default_factory=dict)  # Every snapshot gets these.
 
     @property
     def digest(self) -> str:
@@ -92,20 +64,17 @@ class Task:
         """Return the mounts of the newest snapshot, unless `haop up` has selected others since."""
         return status.latest if status.latest and status.selection == self.digest else self.selection
 
-    def new_mounts(self, status: Status, containers: Listed) -> tuple[str, ...]:
+    def new_mounts(self, status: Status, containers: Sequence[Listed]) -> tuple[str, ...]:
         """Return the containers' mounts that are not backed up, and that the operator has not accepted as such."""
         return mounts.new_mounts(self.selection, self.latest(status), containers)
 
-    def containers(self) -> Listed:
-        """List the application's containers, the oldest first, without an adopted service."""
-        docker, project = Docker(), self.selection.manifest.project
-        with closing(docker.client):
-            found = data_mounts.containers_of(docker, ComposeLocation(project["folder"], project["name"]))
-        return [each for each in reversed(found) if ADOPTED_SERVICE_OF not in each["Labels"]]
+    def containers(self) -> Sequence[Listed]:
+        """List the stack's containers, the oldest first."""
+        return self.stack.observe().containers
 
     def take_snapshot(
         self,
-        position: Callable[[], str],
+        databases: Sequence[DatabaseBackups],
         report: Report,
         *,
         name: str = "",
@@ -113,71 +82,42 @@ class Task:
         repairs: bool = False,
         checks: bool = False,
     ) -> Taken:
-        """Take a snapshot; `position` asks for the WAL's. Raises `HaopError` if there is none afterwards."""
-        while self.repository.is_busy():  # the manifest would be outdated after a long wait
+        """Take a snapshot of the mounts that the containers have now. Raises `HaopError` if that fails."""
+        while self.repository.is_busy():  # The manifest would be outdated after a long wait in the queue.
             report("wait for the job that is running")
             time.sleep(1)
         began, before = time.time(), self.status.read()
         with self._recording(SNAPSHOT):
-            containers = self.containers()
-            selection, problems = self._follow(self.latest(before), containers, report)
-            manifest = self._manifest(selection, containers, before)
-            tags = {
-                NAME: name,
-                WAL_POSITION: position(),
-                PREVIOUS: before.snapshot,
-                PREVIOUS_END: before.wal_at_end,
-                **self.tags,
-            }
+            observed = self.stack.observe()
+            selection, problems = self._present_selection(self.latest(before), observed.containers, report)
+            manifest = self._manifest(selection, observed, before, problems)
             has_same_paths = before.selection == self.digest and _paths(selection) == _paths(self.latest(before))
             job = Take(
-                manifest=replace(manifest, problems=(*problems, *manifest.problems)),
+                manifest=manifest,
                 skipped=tuple(map(snapshot_path, selection.private)),
-                excluded=tuple(
-                    (each.path, pattern)
-                    for each in manifest.mounts
-                    for pattern in (
-                        *excluded_in(each.name, self.archive.exclude),
-                        *patterns_in(each.location, selection.private_prefixes),
-                    )
-                ),
-                tags={key: value for key, value in tags.items() if value},
+                excluded=tuple(self._excluded_patterns(manifest, selection)),
+                tags=self._snapshot_tags(name, wal_position(databases), before),
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if has_same_paths and not rereads and before.taken_at < began else 0,
                 contents=before.contents,
                 emptied=before.emptied,
-                missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
+                missing=tuple(mount.name for mount in selection.manifest.mounts if mount not in manifest.mounts),
                 rereads=rereads,
                 checks=checks,
                 inspection=None if repairs else _inspection(before),
             )
-            sources = {each.location: each.path for each in outermost(manifest.mounts)}
-            try:
-                taken = self.repository.run(job, Taken, report, read_only=sources)
-            except SnapshotsLost as error:
-                self._record_loss(error)
-                job = replace(job, inspection=Inspect(is_loss_reported=True))
-                taken = self.repository.run(job, Taken, report, read_only=sources)
-        ended, end = math.ceil(time.time()), position()  # a restore's target has whole seconds
+            taken = self._store(job, report)
+        ended = math.ceil(time.time())  # The target of a restore has whole seconds.
+        wal_at_end = wal_position(databases)
         self.status.update(
             lambda status: replace(
-                with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
+                _with_result(status, taken, ended),
                 taken_at=began,
-                listed_at=taken.began,
-                snapshot=taken.snapshot,
-                wal_at_end=end,
-                files=taken.files,
-                bytes=taken.bytes,
+                wal_at_end=wal_at_end,
                 selection=self.digest,
                 latest=selection,
-                versions={**status.versions, **versions(containers)},
+                versions={**status.versions, **versions(observed.containers)},
                 images=manifest.images,
-                contents=tuple(replace(each, at=ended) for each in taken.contents),
-                emptied=tuple(dict.fromkeys((*status.emptied, *taken.emptied))),
-                names_loss=bool(taken.lacking),
-                sqlite_files=taken.sqlite_files,
-                refuses_deletion=taken.refuses_deletion,
-                damage=taken.check.damage or status.damage,
             )
         )
         return taken
@@ -189,28 +129,12 @@ class Task:
         except SnapshotsLost as error:
             self._record_loss(error)
 
-    def _record_loss(self, error: SnapshotsLost) -> None:
-        """Record that no snapshot counts until the next one, which may take hours."""
-        self.status.update(
-            lambda old: replace(old, loss=error.message, lost_at=time.time(), taken_at=0, snapshot="", damage="")
-        )
-
-    def prune(self, retained: Retained, report: Report) -> int:
-        """Remove the snapshots that no backup of the database and no emptied mount needs, and return their number."""
+    def prune(self, databases: Sequence[DatabaseBackups], report: Report) -> int:
+        """Remove the expired snapshots that no database's backup and no emptied mount needs; return their number."""
         before = self.status.read()
-        held = {each.at for each in (*before.emptied, *before.contents)}
-        removed, keep_seconds = 0, self.archive.keep_seconds
         with self._recording(PRUNE):
-            if keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:
-                if self.status.members or not self.selection.repository:
-                    job = Prune(
-                        keep_seconds=keep_seconds + self.archive.skipped_seconds,  # back to the backup before it
-                        moments=(*_possible_backups(self.archive, time.time()), *held),
-                    )
-                    removed = self.repository.run(job, int, report)
-                elif backups := retained():
-                    job = Prune(keep_seconds=keep_seconds, backups=backups, moments=(*held,))
-                    removed = self.repository.run(job, int, report)
+            job = self._prune_job(databases, before)
+            removed = self.repository.run(job, int, report) if job else 0
         self.status.update(lambda status: replace(status, pruned_at=time.time()))
         return removed
 
@@ -233,81 +157,102 @@ class Task:
             raise
         self.status.update(lambda status: with_problem(status, job, ""))
 
-    def _follow(self, latest: Selection, containers: Listed, report: Report) -> tuple[Selection, list[str]]:
-        """Return the containers' present mounts; or else the latest ones, with a problem after a deployment."""
+    def _present_selection(
+        self, latest: Selection, containers: Sequence[Listed], report: Report
+    ) -> tuple[Selection, list[str]]:
+        """Return the containers' present mounts, or else the latest ones; and the problems of that choice."""
         if not latest.layout:
             return latest, []
         docker = Docker()
         try:
             with closing(docker.client):
-                observed = deployed.observe(docker, [*reversed(containers)], latest.manifest.database)
-            job, plain = (
-                Survey(latest, observed, self.archive.exclude),
-                replace(self.repository, store=None, folder=None),
-            )
-            return plain.run(job, Surveyed, report, read_only={"/": HOST}).selection or latest, []
-        except HaopError as error:  # some engines refuse that mount; `haop up` needs none
+                observed = deployed.observe(docker, [*reversed(containers)], self.stack.database_services)
+            job = Survey(latest, observed, self.archive.exclude)
+            surveyed = self.repository.detached().run(job, Surveyed, report, read_only={"/": HOST})
+        except HaopError as error:
+            # Some engines refuse to mount the machine's root. `haop up` selects without that mount.
             selected_at = self.status.read().resumed_at
-            is_outdated = any(each["Created"] > selected_at for each in containers)
-            return latest, [f"the containers' present mounts were not examined: {error.message}"] * is_outdated
+            if all(container["Created"] <= selected_at for container in containers):
+                return latest, []
+            return latest, [f"the containers' present mounts were not examined: {error.message}"]
+        return surveyed.selection or latest, []
 
-    def _manifest(self, selection: Selection, containers: Listed, before: Status) -> Manifest:
-        docker, manifest = Docker(), selection.manifest
+    def _manifest(
+        self, selection: Selection, observed: ObservedStack, before: Status, problems: Sequence[str]
+    ) -> Manifest:
+        """Return the manifest with the mounts that exist, and with what the containers run."""
+        docker, manifest, containers = Docker(), selection.manifest, observed.containers
         with closing(docker.client):
-            missing = [each for each in outermost(manifest.mounts) if not mount_exists(docker, each)]
-            used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
-            settings = {
-                entry["Labels"][SERVICE]: settings_digest(details)
-                for entry, details in listing.inspected(docker.client, map(dict, containers))
-            }
-        in_use = [source for each in containers if each["State"] == "running" for source in mounts.mounted(each)]
-        gone = [each.location for each in missing if each.name == COMPOSE_FOLDER or each.location in in_use]
-        if any(each.name == COMPOSE_FOLDER for each in missing):  # a restore could not use that snapshot
-            raise HaopError(f"{gone[0]} is gone", hint="haop explain file-backup-failed")
+            missing = [mount for mount in outermost(manifest.mounts) if not mount_exists(docker, mount)]
+            images = {**before.images, **observed.images(docker)}  # A service may have no container at the moment.
+            inspected = listing.inspected(docker.client, map(dict, containers))
+            settings = {service_of(container): settings_digest(details) for container, details in inspected}
+        for mount in missing:
+            if mount.name == COMPOSE_FOLDER:  # No restore could use a snapshot without it.
+                raise HaopError(f"{mount.location} is gone", hint="haop explain file-backup-failed")
+        running = (container for container in containers if container["State"] == "running")
+        in_use = {source for container in running for source in mount_sources(container)}
         return replace(
             manifest,
-            mounts=tuple(m for m in manifest.mounts if not any(is_in(m.location, each.location) for each in missing)),
-            problems=tuple(f"{each} is gone" for each in gone),
+            mounts=tuple(
+                mount for mount in manifest.mounts if not any(is_in(mount.location, gone.location) for gone in missing)
+            ),
+            problems=(*problems, *(f"{mount.location} is gone" for mount in missing if mount.location in in_use)),
             left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, selection, containers)),
-            images=used,
-            running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
-            deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
-            configurations={each["Labels"][SERVICE]: each["Labels"].get(CONFIGURATION, "") for each in containers},
+            images=images,
+            running=tuple(sorted({service_of(listed) for listed in containers if listed["State"] != "exited"})),
+            deployed_at={service_of(listed): listed["Created"] for listed in containers},
+            configurations={service_of(listed): listed["Labels"].get(CONFIGURATION, "") for listed in containers},
             settings=settings,
         )
 
+    def _excluded_patterns(self, manifest: Manifest, selection: Selection) -> Iterator[tuple[str, str]]:
+        for mount in manifest.mounts:
+            of_operator = excluded_in(mount.name, self.archive.exclude)
+            of_databases = patterns_in(mount.location, selection.private_prefixes)
+            yield from ((mount.path, pattern) for pattern in (*of_operator, *of_databases))
 
-def latest_selection(cluster: Cluster) -> Selection | None:
-    """Return the mounts as the newest snapshot or `haop up` has found them; None unless this machine backs them up."""
-    if not (task := Task.of(cluster)):
-        return None
-    with suppress(HaopError):  # over hosts etcd has the status, and may be down
-        return task.latest(task.status.read())
-    return task.selection
+    def _snapshot_tags(self, name: str, position: str, before: Status) -> dict[str, str]:
+        tags = {NAME: name, WAL_POSITION: position, PREVIOUS: before.snapshot, PREVIOUS_END: before.wal_at_end}
+        return {key: value for key, value in {**tags, **self.tags}.items() if value}
+
+    def _store(self, job: Take, report: Report) -> Taken:
+        """Run the job. If the repository has lost objects, record that first, and then store all files anew."""
+        sources = {mount.location: mount.path for mount in outermost(job.manifest.mounts)}
+        try:
+            return self.repository.run(job, Taken, report, read_only=sources)
+        except SnapshotsLost as error:
+            self._record_loss(error)
+            anew = replace(job, inspection=Inspect(is_loss_reported=True))
+            return self.repository.run(anew, Taken, report, read_only=sources)
+
+    def _record_loss(self, error: SnapshotsLost) -> None:
+        """Record that no snapshot counts until the next one, which may take hours."""
+        self.status.update(
+            lambda old: replace(old, loss=error.message, lost_at=time.time(), taken_at=0, snapshot="", damage="")
+        )
+
+    def _prune_job(self, databases: Sequence[DatabaseBackups], status: Status) -> Prune | None:
+        """Return the job that removes the expired snapshots; None if all must stay."""
+        held = {contents.at for contents in (*status.emptied, *status.contents)}
+        if self.archive.keep_seconds is None or REHEARSAL in self.tags or emptied.UNKNOWN in held:
+            return None
+        if not self.stack.databases:
+            return retention.without_database(self.archive, held, time.time())
+        if self.status.members or not self.selection.repository:
+            return retention.for_unknown_backups(self.archive, held, time.time())
+        backups = [database.retained_backups() for database in databases]
+        if len(backups) < len(self.stack.databases) or not all(backups):
+            return None  # A database that does not name its backups may need any snapshot.
+        return retention.for_backups(self.archive, held, backups)
 
 
-def repository_of(cluster: Cluster) -> FileRepository:
-    """Return the repository to which a cluster's snapshots go."""
-    spec, variables = cluster.project.spec, cluster.secrets.values
-    offsite, archive = spec.sidecars.get(Offsite.name), spec.sidecars.get(Archive.name)
-    folder = archive.repository if isinstance(archive, Archive) else None
-    if spec.hosts and (selection := SELECTION.read(cluster.project)):
-        folder = selection.repository
-    store = jobs.store_of(offsite, variables) if isinstance(offsite, Offsite) else None
-    return FileRepository(cluster=spec.name, cluster_id=variables[ID_KEY], store=store, folder=folder)
+def versions(containers: Sequence[Listed]) -> dict[str, str]:
+    """Return the ID of each service's container.
 
-
-def versions(containers: Listed) -> dict[str, str]:
-    """Return the ID of each service's container. Not its configuration: behind a link, the same one has other files."""
-    return {each["Labels"][SERVICE]: each["Id"] for each in containers}
-
-
-def wal_position(cluster: Cluster) -> str:
-    """Return the primary's position, by which a restore to an LSN chooses its snapshot; "" if it is unknown."""
-    with suppress(HaopError, OSError):  # the files matter also while the database is down
-        if primary := cluster.engine.observe().primary:
-            return f"{primary.server.timeline}:{primary.server.lsn}"
-    return ""
+    The hash of its configuration would miss a release that is deployed by changing a symbolic link.
+    """
+    return {service_of(container): container["Id"] for container in containers}
 
 
 def with_problem(status: Status, job: str, problem: str) -> Status:
@@ -315,33 +260,32 @@ def with_problem(status: Status, job: str, problem: str) -> Status:
     return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
 
 
-def _inspection(status: Status) -> Inspect:
-    return Inspect(status.snapshot, is_loss_reported=bool(status.loss) and not status.taken_at)
-
-
-def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:
-    return [each.location for each in selection.manifest.mounts], selection.private
-
-
 def mount_exists(docker: Docker, mount: Mount) -> bool:
+    """Return whether Docker's machine has the path or the volume."""
     if mount.location.startswith("/"):
         return file_workers.has_folder(docker, guard.image()["image"], mount.location)
     return volumes.exists(docker.client, mount.location)
 
 
-def _images(docker: Docker, containers: Listed) -> Iterator[tuple[str, Image]]:
-    for each in containers:
-        name = images.requested_name(docker, each)
-        # With the containerd store, a build or a pull of the same name drops an image that is in use.
-        dropped = Image(name=name, id=each["ImageID"], fingerprint="", published=())
-        yield each["Labels"][SERVICE], replace(images.first_local_image(docker, each["ImageID"]) or dropped, name=name)
+def _with_result(status: Status, taken: Taken, ended: float) -> Status:
+    return replace(
+        with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
+        listed_at=taken.began,
+        snapshot=taken.snapshot,
+        files=taken.files,
+        bytes=taken.bytes,
+        contents=tuple(replace(contents, at=ended) for contents in taken.contents),
+        emptied=tuple(dict.fromkeys((*status.emptied, *taken.emptied))),
+        names_loss=bool(taken.lacking),
+        sqlite_files=taken.sqlite_files,
+        refuses_deletion=taken.refuses_deletion,
+        damage=taken.check.damage or status.damage,
+    )
 
 
-def _possible_backups(archive: Archive, now: float) -> tuple[float, ...]:
-    """Return each time at which the schedule may have taken a weekly or monthly backup that still exists."""
-    pause = int(archive.skipped_seconds // DAY)  # a week or a month without a backup does not count
-    if not (days := max(max(7, pause) * archive.keep_weekly, max(31, pause) * archive.keep_monthly)):
-        return ()
-    days += int((archive.keep_seconds or 0) // DAY) + 31 + pause
-    offsets = [int(each[:2]) * 3600 + int(each[3:5]) * 60 for each in archive.times]
-    return tuple((now // DAY - day) * DAY + offset for day in range(days) for offset in offsets)
+def _inspection(status: Status) -> Inspect:
+    return Inspect(status.snapshot, is_loss_reported=bool(status.loss) and not status.taken_at)
+
+
+def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:
+    return [mount.location for mount in selection.manifest.mounts], selection.private

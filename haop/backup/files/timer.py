@@ -64,4 +64,4 @@ def start(task: Task) -> None:
 if __name__ == "__main__":
     logging.basicConfig(format="%(asctime)s %(levelname)s: %(message)s")
     with tolerated("the schedule did not run", HaopError, OSError):
-        schedule.run_due_jobs(converted(json.loads(Path(OWN_FILES, _TASK_FILE).read_bytes()), Task), str)
+        schedule.run_due_jobs(converted(json.loads(Path(OWN_FILES, _TASK_FILE).read_bytes()), Task), databases=())

@@ -237,7 +237,7 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
 
 
 def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
-    from haop.backup.files.mounts import Application
+    from haop.application.stack_record import stack_of
     from haop.core.project import load_folder
     from haop.model.config.spec import node_image
     from haop.steps.adoption.facts import AdoptionPlan
@@ -251,7 +251,7 @@ def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | Adoptio
             files.choose(application, plan.protection.backup, plan.container.image)
     elif files.is_wanted is not None or files.exclude:
         project = load_folder(root)
-        files.choose_for(project.spec, Application.of(project), node_image(project.spec))
+        files.choose_for(project.spec, stack_of(project), node_image(project.spec))
 
 
 def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> None:

@@ -63,7 +63,7 @@ def take(
 
 
 def _take_snapshot(cluster: "Cluster", name: str, *, full: bool = False) -> None:
-    from haop.backup.files import commands as files
+    from haop.backup.files import feature as files
 
     if summary := files.take_snapshot(cluster, name, Terminal(), full=full):
         show(summary)
@@ -88,7 +88,7 @@ def list_backups(
       haop backup list --offsite
     """
     from haop.backup import commands
-    from haop.backup.files import commands as files
+    from haop.backup.files import of_project as files
     from haop.cli.output import backup as results
     from haop.system.clock import SYSTEM_CLOCK
     from haop.upgrade import configuration
@@ -103,7 +103,7 @@ def list_backups(
     else:
         repository = commands.restorable_periods(cluster)
         listed = results.backups(repository, commands.previous_version_backups(cluster, repository), images)
-    show(results.with_files(listed, None if store_time else files.status(cluster), SYSTEM_CLOCK.now()), as_json)
+    show(results.with_files(listed, None if store_time else files.status(cluster.project), SYSTEM_CLOCK.now()), as_json)
 
 
 app.command()(changes)
@@ -141,7 +141,7 @@ def verify(
         show(result(run.verify(cluster, recovery_file.stored(cluster.project), Terminal())))
         return
     from haop.backup import commands
-    from haop.backup.files import commands as files
+    from haop.backup.files import feature as files
 
     cluster = open_cluster(ctx)
     verified, problems = commands.verify(cluster, ids or (), Terminal())
@@ -207,7 +207,7 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
       haop backup prune --yes
     """
     from haop.backup import commands
-    from haop.backup.files import commands as files
+    from haop.backup.files import feature as files
     from haop.backup.service import BackupService
 
     def ask(expired: "Sequence[str]") -> None:

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from haop.application.stack import Stack
 from haop.backup.config import Archive
-from haop.backup.files import commands, plan, setup
-from haop.backup.files.mounts import Application
+from haop.backup.files import feature, plan, setup
 from haop.cli.dialogue import Terminal
 from haop.cli.output import Result, show
 from haop.core.cluster import Cluster
@@ -37,7 +37,7 @@ class FilesSetup:
         if not all(each and each.isprintable() for each in self.exclude):
             raise Refused("--exclude: expected the name of a volume or folder", hint="for example: --exclude ./logs")
 
-    def choose(self, application: Application | None, repository: str | None, image: str) -> None:
+    def choose(self, application: Stack | None, repository: str | None, image: str) -> None:
         """Show the mounts with their sizes, measured in a container of `image`, and ask unless the option decides."""
         asks = self.is_wanted is None and self.may_ask and application and repository
         if not (self.is_wanted or asks):
@@ -64,7 +64,7 @@ class FilesSetup:
             self.edit = setup.config_edit(self.exclude, is_on=True)
             self.bytes = sum(each.bytes for each in planned.sizes.values())
 
-    def choose_for(self, spec: ClusterSpec, application: Application | None, image: str) -> None:
+    def choose_for(self, spec: ClusterSpec, application: Stack | None, image: str) -> None:
         """Choose for a project that exists. Only the options change its earlier choice."""
         self.may_ask = False
         archive = found if isinstance(found := spec.sidecars.get(Archive.name), Archive) else None
@@ -86,5 +86,5 @@ class FilesSetup:
         """Take a snapshot, if the running project backs up files."""
         terminal = Terminal()
         with on_interrupt(terminal.remark, lambda: "the files are backed up in the background; see: haop status"):
-            if summary := commands.take_snapshot(Cluster.of(load(root)), "", terminal):
+            if summary := feature.take_snapshot(Cluster.of(load(root)), "", terminal):
                 terminal.remark(summary)

@@ -8,7 +8,7 @@ import typer
 
 from haop.backup import commands, post_restore
 from haop.backup.config import Archive
-from haop.backup.files.task import Task
+from haop.backup.files.feature import task_of
 from haop.backup.store import changes, recovery_file, setup
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
 from haop.cli.commands import store_options
@@ -83,7 +83,7 @@ class OffsiteSetup:
             space = commands.estimate_space(cluster)
             self.tested = replace(self.tested, space=space, database_bytes=space.database_bytes if space else None)
             with suppress(HaopError):  # over hosts etcd has the status, and may be down
-                self.files.bytes = task.status.read().bytes if (task := Task.of(cluster)) else 0
+                self.files.bytes = task.status.read().bytes if (task := task_of(cluster)) else 0
 
     def test_for_container(self, container: OldContainer, owner: Owner) -> None:
         """Test the store for a database that still runs in the user's own container."""

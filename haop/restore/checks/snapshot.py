@@ -10,9 +10,9 @@ from haop.backup.config import archive_with_files
 from haop.backup.files import deleted, emptied
 from haop.backup.files.choice import DAMAGED, Choice, moment
 from haop.backup.files.emptied import Contents
+from haop.backup.files.feature import task_of
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import REPAIRED
-from haop.backup.files.task import Task
 from haop.backup.recovery import Recovery
 from haop.clients.docker import volumes
 from haop.clients.docker.daemon import Docker
@@ -87,7 +87,7 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Rem
     """Offer the application's files, if they were emptied, or may have gone together with the database's data."""
     if not archive_with_files(cluster.project.spec.sidecars):
         return
-    status = task.status.read() if (task := Task.of(cluster)) else None
+    status = task.status.read() if (task := task_of(cluster)) else None
     lacking = emptied.still_lacking(status.emptied, status.contents) if status else []
     at = _last_commit(recovery)
     for each in lacking:
@@ -110,7 +110,7 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Rem
 
 def of_earlier_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
     """Say that rows which return may refer to uploads that were deleted since."""
-    if recovery.choice.open_ended or not (task := Task.of(cluster)):
+    if recovery.choice.open_ended or not (task := task_of(cluster)):
         return
     if names := [each.name for each in task.selection.manifest.mounts if each.is_data]:
         commands = "; ".join(file_command(name, _last_commit(recovery)) for name in names)
@@ -122,7 +122,7 @@ def of_deleted_uploads(
     cluster: Cluster, recovery: Recovery, first: datetime, last: datetime, progress: Progress
 ) -> Iterator[Remark]:
     """Offer the uploads that may have gone with the commits between two times, whose rows return."""
-    task = Task.of(cluster)
+    task = task_of(cluster)
     if not (task and (gone := deleted.find(task, first.timestamp(), last.timestamp(), progress))):
         yield from of_earlier_rows(cluster, recovery)  # an upload may be younger than the last snapshot
         return

@@ -10,10 +10,10 @@ from typing import Protocol
 from haop.application import compose_project, containers, images
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, restore
+from haop.backup.files.feature import repository_of, task_of
 from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import CONFIGURATION, Manifest
 from haop.backup.files.protocol import Listing, Snapshot
-from haop.backup.files.task import Task, repository_of
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
@@ -70,7 +70,7 @@ def present(cluster: Cluster, database: ComposeService) -> list[Version]:
             for service, details in containers.of_project(docker, database.project).items()
             if ADOPTED_SERVICE_OF not in details["Config"]["Labels"]
         }
-        last_known = task.status.read().images if (task := Task.of(cluster)) else {}
+        last_known = task.status.read().images if (task := task_of(cluster)) else {}
         for service in last_known.keys() - found.keys():
             found[service] = Version(service=service, image=last_known[service])
         declared = _declared_images(database)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, cast
 from haop.backup import repository
 from haop.backup.config import Archive, Offsite, archive_with_files
 from haop.backup.files import jobs
+from haop.backup.files.feature import task_of
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
@@ -111,7 +112,7 @@ def docker_of(cluster: Cluster) -> Containers | None:
     spec = cluster.project.spec
     if not spec.deployment.in_containers:
         return None
-    if spec.hosts and cluster.project.uses_folder and not Task.of(cluster):
+    if spec.hosts and cluster.project.uses_folder and not task_of(cluster):
         return cluster.runtime.containers(Archive.name)
     return Containers(spec.name, cluster.secrets.cluster_id)
 
@@ -127,7 +128,7 @@ def _scratch(
         path = recovery_file.path_of(project)
         raise Refused(f"the recovery file {path} is missing, or cannot be read", hint=Hint("write it: haop up", "up"))
     if archive_with_files(project.spec.sidecars):
-        task = Task.of(cluster)
+        task = task_of(cluster)
         if not task and project.spec.hosts:
             machine = StatusStore.of(project).read().machine or "the application's machine"
             raise Refused(f"the application's files are on {machine}", hint="run the command there")
@@ -179,7 +180,7 @@ class _Steps:
                     self.report.method, self.report.caveat = "stream", f"{error}, {_PROVES_LESS}"
                     self._stream(reader, found.lineage)
             self.report.lacks += tuple(database.unlogged_tables(before))
-            self._check_files(reader, found, Task.of(self._scratch.cluster))
+            self._check_files(reader, found, task_of(self._scratch.cluster))
             self._compare_configuration(reader, found)
 
     def verify(self) -> None:

@@ -9,6 +9,7 @@ import threading
 from dataclasses import replace
 from pathlib import Path
 
+from haop.backup.files.feature import task_of
 from haop.backup.files.task import Task, versions
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.core.cluster import Cluster
@@ -24,7 +25,7 @@ def run_if_due(cluster: Cluster) -> OffsiteReport | None:
     project = cluster.project
     if not schedule.is_due_for(project):
         return None
-    if (task := Task.of(cluster)) and awaits_snapshot(task):
+    if (task := task_of(cluster)) and awaits_snapshot(task):
         return None
     last = LastDrill.of(project).load()
     is_first = not last or last.store != store_digest(project)

@@ -10,10 +10,12 @@ from haop.application import override_file, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.application.stack import Stack
+from haop.application.stack_record import stack_of
 from haop.backup.files import setup as file_backup
 from haop.backup.files.choice import moment
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.mounts import Application, deployed_override
+from haop.backup.files.mounts import deployed_override
 from haop.core.cluster import Cluster
 from haop.core.project import private_folder
 from haop.core.state.record import DOT_HAOP
@@ -89,7 +91,7 @@ class ApplicationStart:
 
     def early(self, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
-        if not self._fits() or not (application := Application.of(cluster.project)):
+        if not self._fits() or not (application := stack_of(cluster.project)):
             return
         if self._starts:
             with suppress(HaopError):  # `finish` tries it again, and reports the error
@@ -100,7 +102,7 @@ class ApplicationStart:
     def _fits(self) -> bool:
         return self._checks.is_safe_to_start and not _doubts(self._files, self._begun)
 
-    def _start(self, application: Application) -> None:
+    def _start(self, application: Stack) -> None:
         if not self._is_started:
             version.start(application.project, self._files.stored.manifest, self._operator)
             self._is_started = True
@@ -121,7 +123,7 @@ class ApplicationStart:
             checks.missing(doubt)
         if not doubts:  # else a mount may lack files that were never restored
             file_backup.continue_from(cluster.project, files.stored.manifest, files.stored.chosen.snapshot.ended)
-        if not (application := Application.of(cluster.project)):
+        if not (application := stack_of(cluster.project)):
             checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             checks.missing(f"{done}, but the store does not say how the application connects")
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"

@@ -8,8 +8,9 @@ from pathlib import Path
 
 from haop.application import compose_project, exposure
 from haop.application.adoption_record import AdoptedVolume
+from haop.application.mount_limits import OwnFiles
+from haop.application.stack import Database, Stack
 from haop.backup import folder as repository_folder
-from haop.backup.files.mounts import Application
 from haop.backup.layout import IDENTIFIER
 from haop.backup.service import BackupService
 from haop.clients.docker import helpers, volumes
@@ -55,17 +56,17 @@ class Plan:
     secrets: exposure.Move | None = None  # None: they stay in the project folder
 
     @property
-    def application(self) -> Application | None:
+    def application(self) -> Stack | None:
         return application_of(self.container, self.root, self.spec)
 
 
-def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Application | None:
+def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Stack | None:
     """Return the application around a database's container; None if Compose has not created that."""
     if not (container.project and container.service):
         return None
     data = AdoptedVolume.of(container.mounts, container.environment.get("PGDATA", ""), spec.postgres)
     volume = data.volume if data else None
-    return Application(root=root, spec=spec, project=container.project, database=container.service, data_volume=volume)
+    return Stack(container.project, (Database(container.service, volume),), OwnFiles.of(root, spec))
 
 
 def find_container(reference: str, base: Path) -> OldContainer:

@@ -6,11 +6,13 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from haop.application.stack import Database, Stack
 from haop.backup.config import Archive
-from haop.backup.files import retention
+from haop.backup.files.feature import ClusterBackups
 from haop.backup.files.protocol import Prune, RetainedBackup, Snapshot
 from haop.backup.files.records import Status
-from haop.backup.files.task import DAY, Task
+from haop.backup.files.retention import DAY
+from haop.backup.files.task import Task
 from haop.backup.files.worker import maintenance
 from haop.model.service import ServiceState, State
 from haop.system import programs
@@ -38,7 +40,7 @@ def verdict(calendar, **variables):
         patch.object(runtime, "state", return_value=ServiceState(State.RUNNING)),
         patch.object(runtime, "run_script", run_script),
     ):
-        return retention.of_cluster(calendar.cluster)
+        return ClusterBackups(calendar.cluster).retained_backups()
 
 
 def test_running_service_names_its_backups(calendar):
@@ -46,7 +48,7 @@ def test_running_service_names_its_backups(calendar):
 
 
 def test_stopped_service_gives_no_verdict(calendar):
-    assert retention.of_cluster(calendar.cluster) == ()
+    assert ClusterBackups(calendar.cluster).retained_backups() == ()
 
 
 def test_script_of_a_release_gives_no_verdict(calendar):
@@ -67,7 +69,14 @@ def jobs_of_prune(calendar, retained, members=()):
     archive = calendar.cluster.project.spec.sidecars[Archive.name]
     status, repository = Mock(members=members, read=Status), Mock()
     selection = Mock(repository=archive.repository)
-    Task(repository=repository, selection=selection, archive=archive, status=status, tags={}).prune(retained, print)
+    task = Task(
+        stack=Stack("shop", (Database("db"),)),
+        repository=repository,
+        selection=selection,
+        archive=archive,
+        status=status,
+    )
+    task.prune([Mock(retained_backups=retained)], print)
     return [call.args[0] for call in repository.run.call_args_list]
 
 
@@ -80,7 +89,10 @@ def test_no_job_runs_without_a_verdict(calendar):
 def test_over_hosts_no_service_is_asked(calendar):
     """Each host has other backups, and the timer reaches none of them."""
     (job,) = jobs_of_prune(calendar, Mock(side_effect=AssertionError), members=("etcd1",))
-    assert (job.keep_seconds, job.backups) == (14 * DAY, ())
+    assert (job.keep_seconds, job.backups) == (
+        16 * DAY,
+        (),
+    )  # A week each of `keep` and of skipped backups, and two days.
 
 
 @pytest.mark.parametrize(
@@ -89,7 +101,7 @@ def test_over_hosts_no_service_is_asked(calendar):
         ({12.5: True, 0.5: True}, [*range(13, 0, -1)]),
         ({12.5: False, 7.5: True}, [13, 12, *range(8, 0, -1)]),
         ({0.5: True}, [*range(7, 0, -1)]),  # a promoted follower's backups begin late
-        ({}, [*range(10, 0, -1)]),  # over hosts: the backup before `keep` may be two days older
+        ({}, [*range(8, 0, -1)]),  # Without backups, `keep` counts back from the newest snapshot.
     ],
 )
 def test_worker_keeps_the_snapshots_that_the_backups_need(backups, kept):

@@ -17,6 +17,7 @@ from haop.application import mount_limits
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, DeclaredMount, DeclaredProject
+from haop.application.stack import Stack
 from haop.backup.files import deployed, emptied, findings, mount_table, mounts, selection, setup, survey, task
 from haop.backup.files.deployed import Container, Observed
 from haop.backup.files.emptied import Contents
@@ -28,7 +29,6 @@ from haop.backup.files.records import SELECTION, STATUS, Status
 from haop.backup.files.worker import inventory, restore, snapshot
 from haop.errors import HaopError, Refused
 from tests.backup.files.application import write
-from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
 
@@ -73,8 +73,7 @@ def selected(base, *containers, data=None):
 
 def surveyed(latest, *containers):
     """Return the selection of the next snapshot, as the job finds it."""
-    with patch.object(survey, "_enter_machine"):
-        return survey.run(survey.Survey(latest, Observed(containers, {}), ())).selection or latest
+    return survey.run(survey.Survey(latest, Observed(containers, {}), ())).selection or latest
 
 
 def locations(chosen):
@@ -187,10 +186,10 @@ def test_link_in_a_writable_mount_is_followed_only_if_a_container_has_its_target
 def test_survey_that_cannot_run_is_a_problem_only_after_a_deployment_without_haop_up(tmp_path, created, is_reported):
     app, status = container("app", tmp_path / "1", created=created), Mock(read=lambda: Status(resumed_at=100))
     latest, repository = selected(tmp_path, app), FileRepository(cluster="ha", cluster_id="1", store=None)
-    backup = task.Task(repository=repository, selection=latest, archive=Mock(), status=status, tags={})
+    backup = task.Task(stack=Mock(), repository=repository, selection=latest, archive=Mock(), status=status)
 
     with patch.object(task, "Docker"), patch.object(deployed, "observe", side_effect=HaopError("denied")):
-        chosen, problems = backup._follow(latest, [app.listed], print)
+        chosen, problems = backup._present_selection(latest, [app.listed], print)
 
     assert (chosen, bool(problems)) == (latest, is_reported)
 
@@ -198,20 +197,42 @@ def test_survey_that_cannot_run_is_a_problem_only_after_a_deployment_without_hao
 def test_survey_ends_if_a_file_system_does_not_answer():
     script = """
 import time
+from unittest.mock import Mock
 from haop.backup.files import survey
 from haop.backup.files.worker import __main__ as worker
-survey.run, worker.converted, worker._SURVEY_SECONDS = time.sleep, lambda job, _: job, 0.1
-worker._survey(600)
+worker.machine_root.enter, worker.converted, worker._SURVEY_SECONDS = Mock(), Mock(), 0.1
+survey.run = lambda job: time.sleep(600)
+worker._survey({})
 """
     done = subprocess.run((sys.executable, "-uc", script), capture_output=True, timeout=60, check=False)
     assert "does not answer" in json.loads(done.stdout)["error"]
 
 
-def test_hint_for_compose_files_in_another_tool_names_no_missing_folder(tmp_path):
+def test_survey_reads_compose_files_after_the_imports_have_ended(tmp_path):
+    latest = selected(tmp_path)
+    (tmp_path / "1/.env").write_text("MAIL=smtp\n", encoding="utf-16")
+    write(tmp_path / "1/compose.yaml", "services: {app: {env_file: '../${MAIL}.env'}}")
+    write(tmp_path / "smtp.env", "")
+    script = """
+import json, sys
+from haop.backup.files import survey
+from haop.backup.files.worker import __main__ as worker
+job = worker.converted(json.load(sys.stdin), survey.Survey)
+worker.machine_root.end_imports()
+print(*(mount.name for mount in survey.run(job).selection.manifest.mounts))
+import wave
+"""
+    job = json.dumps(asdict(survey.Survey(latest, Observed((), {}), ())))
+    argv = (sys.executable, "-c", script)
+    done = subprocess.run(argv, input=job, capture_output=True, text=True, timeout=60, check=False)
+    assert done.stdout.split() == [".", "uploads", "../smtp.env"], done.stderr
+    assert "ModuleNotFoundError" in done.stderr
+
+
+def test_hint_for_compose_files_in_another_tool_names_no_missing_folder():
     project = ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"])
-    application = mounts.Application(root=tmp_path, spec=haop_toml(), project=project, database="db", data_volume=None)
     with pytest.raises(Refused, match="not on this machine's disk") as raised:
-        application.declarations()
+        mounts.declarations(Stack(project))
     assert ("--no-backup-files" in raised.value.hint, "/artifacts" in raised.value.hint) == (True, False)
 
 

@@ -8,6 +8,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.application.compose_project import ComposeProject
+from haop.application.stack import Database, Stack
 from haop.backup.config import Archive
 from haop.backup.files import jobs, restore, timer
 from haop.backup.files.choice import Choice
@@ -109,6 +111,7 @@ def test_timer_takes_snapshots_into_the_store_and_shows_no_secret(files, store, 
     for name in ("ca.crt", "haop.crt", "haop.key"):
         write(folder / name, "unused without etcd")
     task = Task(
+        stack=Stack(ComposeProject(**project, files=()), (Database("db"),)),
         repository=files.repository,
         selection=Selection(manifest=manifest, private=(), omitted={}, known=(), closed={}, databases=()),
         archive=Archive(repository="/of/another/host"),

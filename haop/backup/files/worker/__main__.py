@@ -12,7 +12,17 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import backend, deleted, listing, maintenance, repositories, restore, snapshot, swap
+from haop.backup.files.worker import (
+    backend,
+    deleted,
+    listing,
+    machine_root,
+    maintenance,
+    repositories,
+    restore,
+    snapshot,
+    swap,
+)
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
 from haop.core.state.record import converted
@@ -80,7 +90,9 @@ def _survey(job: Any) -> None:
     deadline = threading.Timer(_SURVEY_SECONDS, give_up)
     deadline.start()
     try:
-        _send(result=survey.run(converted(job, survey.Survey)))
+        request = converted(job, survey.Survey)
+        machine_root.enter(request.layout.home)
+        _send(result=survey.run(request))
     finally:
         deadline.cancel()
 

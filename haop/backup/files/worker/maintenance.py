@@ -12,7 +12,6 @@ from haop.backup.files.worker.restic import Restic
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
-_LONGEST_GAP_SECONDS = 2 * 24 * 3600  # between two backups, beyond the days that the schedule leaves out
 
 
 def prune(repositories: Repositories, job: Prune) -> int:
@@ -20,16 +19,16 @@ def prune(repositories: Repositories, job: Prune) -> int:
     restic = repositories.newest
     if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
         return 0
-    backups = {each.id: each.ended for each in job.backups}
-    if backups:
-        since = min([time.time() - job.keep_seconds, *(each.ended for each in job.backups if each.has_later_wal)])
+    if job.backups:
+        since = min([time.time() - job.keep_seconds, *(backup.ended for backup in job.backups if backup.has_later_wal)])
     else:
-        since = min(time.time(), snapshots[-1].began) - job.keep_seconds - _LONGEST_GAP_SECONDS
-    unnamed = [each for each in snapshots if each.tags.get(NAME) not in backups]
-    if not (restic.backend.folder and backups):  # another cluster's backups never expire, and are not known here
-        unnamed = [each for each in unnamed if each.cluster_id == socket.gethostname()]
-    moments = [*backups.values(), *job.moments]
-    ids = [each.id for each in expired(snapshots, since, moments) if each in unnamed]
+        since = min(time.time(), snapshots[-1].began) - job.keep_seconds
+    names = {backup.id for backup in job.backups}
+    removable = [snapshot for snapshot in snapshots if snapshot.tags.get(NAME) not in names]
+    if not (restic.backend.folder and job.backups):  # Another cluster's backups never expire, and are not known here.
+        removable = [snapshot for snapshot in removable if snapshot.cluster_id == socket.gethostname()]
+    moments = [*(backup.ended for backup in job.backups), *job.moments]
+    ids = [snapshot.id for snapshot in expired(snapshots, since, moments) if snapshot in removable]
     if ids:
         restic.run("forget", *ids)
     restic.run("prune", "--max-repack-size=256M" if restic.backend.folder else "--max-unused=10%")

@@ -1,0 +1,117 @@
+"""A stack: a Compose project or a single container of the user, with none or several databases.
+
+A stack needs no cluster. `stack_record` gives the stack whose database a project protects or has adopted.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from typing import Any
+
+from haop.application import data_mounts, images
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.data_mounts import SERVICE
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import OwnFiles
+from haop.application.override import Override
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.daemon import Docker
+from haop.clients.docker.engine import translate_errors
+from haop.errors import Refused
+from haop.model.application_report import Image
+
+Listed = Mapping[str, Any]  # A container as Docker lists it.
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """A PostgreSQL service with backups of its own. No snapshot has its data, and no restore of files stops it."""
+
+    service: str
+    volume: str | None = None  # The volume or folder that has its data, if that is known without its container.
+    adopted_data: DataDirectory | None = None  # The place of its data, if an adoption has recorded that.
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedStack:
+    """The containers of a stack at one moment, the oldest first. Each mapping is by service."""
+
+    containers: Sequence[Listed]
+
+    @property
+    def mounts(self) -> dict[str, list[str]]:
+        """The mounted paths and named volumes."""
+        return {service_of(container): mount_sources(container) for container in self.containers}
+
+    @property
+    def networks(self) -> dict[str, list[str]]:
+        """The names of the attached networks."""
+        return {
+            service_of(container): sorted((container["NetworkSettings"] or {}).get("Networks") or ())
+            for container in self.containers
+        }
+
+    def images(self, docker: Docker) -> dict[str, Image]:
+        """Return the images, each under the name by which its container has asked for it."""
+        return {service_of(container): _image_of(docker, container) for container in self.containers}
+
+
+@dataclass(frozen=True, slots=True)
+class Stack:
+    """A Compose project or a single container, and what haop has added to it."""
+
+    origin: ComposeProject | str  # The project, or the name of the single container.
+    databases: tuple[Database, ...] = ()
+    own_files: OwnFiles = OwnFiles()  # noqa: RUF009 - it is frozen
+    override: Override | None = None  # Set if a database is adopted in place.
+
+    @property
+    def project(self) -> ComposeProject:
+        """The Compose project. Raises `Refused` for a single container."""
+        if isinstance(self.origin, str):
+            raise Refused(f"the container {self.origin} belongs to no Compose project")
+        return self.origin
+
+    @property
+    def database_services(self) -> tuple[str, ...]:
+        """The names of the databases' services."""
+        return tuple(database.service for database in self.databases)
+
+    def observe(self) -> ObservedStack:
+        """Ask Docker for the containers, also the stopped ones. An adopted service is haop's, and is left out."""
+        docker = Docker()
+        with closing(docker.client):
+            if isinstance(self.origin, str):
+                newest_first = _containers_named(docker, self.origin)
+            else:
+                newest_first = data_mounts.containers_of(docker, ComposeLocation.of(self.origin))
+        return ObservedStack(
+            [listed for listed in reversed(newest_first) if ADOPTED_SERVICE_OF not in listed["Labels"]]
+        )
+
+
+def service_of(container: Listed) -> str:
+    """Return the service of a container, or its name if Compose has not created it."""
+    return str(container["Labels"].get(SERVICE) or container["Names"][0].lstrip("/"))
+
+
+def mount_sources(container: Listed) -> list[str]:
+    """Return the paths and the named volumes that a container mounts."""
+    mounts = (mount for mount in container["Mounts"] if mount["Type"] in {"bind", "volume"})
+    sources = (mount.get("Name") or mount["Source"] for mount in mounts)
+    return [source for source in sources if not data_mounts.is_anonymous(source)]
+
+
+def _containers_named(docker: Docker, name: str) -> list[dict[str, Any]]:
+    with translate_errors(f"look for the container {name}"):
+        similar = docker.client.containers(all=True, filters={"name": name})
+    return [container for container in similar if f"/{name}" in container["Names"]]
+
+
+def _image_of(docker: Docker, container: Listed) -> Image:
+    name = images.requested_name(docker, container)
+    if image := images.first_local_image(docker, container["ImageID"]):
+        return replace(image, name=name)
+    # With the containerd store, a build or a pull of the same name drops an image that is in use.
+    return Image(name=name, id=container["ImageID"], fingerprint="", published=())

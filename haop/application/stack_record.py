@@ -1,0 +1,26 @@
+"""Finds, in a project's records, the stack whose database the project protects or has adopted."""
+
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.mount_limits import OwnFiles
+from haop.application.override_record import override_of
+from haop.application.stack import Database, Stack
+from haop.core.project import Project
+from haop.core.state.records.configuration import PROTECTED_CONTAINER
+
+
+def stack_of(project: Project) -> Stack | None:
+    """Return the stack of a project; None if its database is no Compose service of this machine."""
+    own_files = OwnFiles.of(project.root, project.spec)
+    if container := project.spec.container:
+        recorded = PROTECTED_CONTAINER.read(project) or {}
+        if not (recorded.get("project") and container.service):
+            return None
+        database = Database(container.service, recorded["volume"])
+        return Stack(ComposeProject(**recorded["project"]), (database,), own_files)
+    if not (override := override_of(project)):
+        return None
+    adoption = AdoptionRecord.read(project.root)
+    database = Database(override.service, adopted_data=DataDirectory.of_adoption(adoption) if adoption else None)
+    return Stack(override.project, (database,), own_files, override)

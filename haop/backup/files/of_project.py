@@ -1,0 +1,90 @@
+"""Gives the stack, the repository and the task of a project, from its `haop.toml` and its records.
+
+`variables` are the values of the project's `.env`.
+"""
+
+import platform
+from collections.abc import Mapping
+from contextlib import suppress
+
+from haop.application.compose_project import ComposeProject
+from haop.application.stack import Database, Stack
+from haop.backup.config import Archive, Offsite, archive_with_files
+from haop.backup.files import jobs
+from haop.backup.files.jobs import FileRepository
+from haop.backup.files.protocol import PAIRED, REHEARSAL
+from haop.backup.files.records import SELECTION, Selection, Status
+from haop.backup.files.status import StatusStore
+from haop.backup.files.task import Task
+from haop.core.project import Project
+from haop.core.project.names import ID_KEY
+from haop.errors import HaopError
+from haop.model.hint import only_up
+from haop.system.dialogue import Operator
+from haop.system.tolerance import tolerated
+
+
+def task(project: Project, variables: Mapping[str, str]) -> Task | None:
+    """Return the task of a project; None unless this machine backs up its application's files."""
+    archive = archive_with_files(project.spec.sidecars)
+    if not (archive and (selection := SELECTION.read(project))):
+        return None
+    tags = {}
+    if project.spec.rehearsal:
+        tags[REHEARSAL] = "yes"
+    if project.spec.has_link:
+        tags[PAIRED] = "yes"
+    # The guard cannot read the project folder, so the stack comes from the selection, and not from `stack_of`.
+    manifest = selection.manifest
+    return Task(
+        stack=Stack(ComposeProject(**manifest.project), tuple(map(Database, manifest.databases))),
+        repository=repository(project, variables),
+        selection=selection,
+        archive=archive,
+        status=StatusStore.of(project),
+        tags=tags,
+    )
+
+
+def task_for_command(project: Project, variables: Mapping[str, str], operator: Operator) -> Task | None:
+    """Return the task, ready to run. None if the backup is off, or with a warning if another machine has the files.
+
+    Raises:
+        HaopError: the backup is on, but `haop up` has not selected the mounts.
+    """
+    if own_task := task(project, variables):
+        jobs.provide_image(operator)
+        return own_task
+    if recorded := status(project):
+        if not project.spec.hosts or recorded.machine in {"", platform.node()}:
+            raise HaopError("haop has not examined the application's mounts", hint=only_up("examine them"))
+        operator.warn(f"the application's files are backed up on {recorded.machine}", "for the files, run this there")
+    return None
+
+
+def repository(project: Project, variables: Mapping[str, str]) -> FileRepository:
+    """Return the repository to which a project's snapshots go."""
+    spec = project.spec
+    offsite, archive = spec.sidecars.get(Offsite.name), spec.sidecars.get(Archive.name)
+    folder = archive.repository if isinstance(archive, Archive) else None
+    if spec.hosts and (selection := SELECTION.read(project)):
+        folder = selection.repository
+    store = jobs.store_of(offsite, variables) if isinstance(offsite, Offsite) else None
+    return FileRepository(cluster=spec.name, cluster_id=variables[ID_KEY], store=store, folder=folder)
+
+
+def latest_selection(project: Project, variables: Mapping[str, str]) -> Selection | None:
+    """Return the mounts as the newest snapshot or `haop up` has found them; None unless this machine backs them up."""
+    if not (own_task := task(project, variables)):
+        return None
+    with suppress(HaopError):  # Over hosts etcd has the status, and may be down.
+        return own_task.latest(own_task.status.read())
+    return own_task.selection
+
+
+def status(project: Project) -> Status | None:
+    """Return the status of the file backup; None if it is off, or unknown."""
+    if archive_with_files(project.spec.sidecars):
+        with tolerated("the age of the files' backup is unknown"):
+            return StatusStore.of(project).read()
+    return None
