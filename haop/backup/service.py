@@ -29,9 +29,7 @@ class NotAtTarget(HaopError):
     """A table, schema or database did not exist at the target of the recovery."""
 
 
-class OlderScript(Refused):
-    """The backup service cannot do what this release asks of it."""
-
+class _OlderScript(Refused):
     def __init__(self) -> None:
         super().__init__("the backup service has the script of an older haop", hint=only_up("update it"))
 
@@ -121,18 +119,31 @@ class BackupService:
         with concise_errors():
             if self.read_only:
                 return b"".join(self.run_isolated(arguments, lambda _: None)).decode(errors="replace")
-            return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
+            return self.cluster.runtime.run_script(self._service_for(arguments), *self.subrepository, *arguments)
 
     def stream(self, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
         """Run a command of `backup.sh`, and pass its output to `receive` as it arrives."""
         with concise_errors():
-            self.cluster.runtime.stream_script(self.service, (*self.subrepository, *arguments), receive)
+            self.cluster.runtime.stream_script(self._service_for(arguments), (*self.subrepository, *arguments), receive)
 
     def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
         """Run a command of `backup.sh` outside the running service, and yield its output."""
-        return self.cluster.runtime.run_isolated(self.service, (*self.subrepository, *arguments), listen, node=node)
+        return self.cluster.runtime.run_isolated(
+            self._service_for(arguments), (*self.subrepository, *arguments), listen, node=node
+        )
+
+    def _service_for(self, arguments: Sequence[str]) -> Service:
+        """Return the service with today's script, if another haop has installed its own.
+
+        So a restore works before `haop up`, which may be impossible in an emergency. The health is that of the
+        installed script, which runs the service; `haop status` also saves the time of a rendering.
+        """
+        if arguments[0] == "health" or applied.is_of_this_haop(self.cluster.project):
+            return self.service
+        assert self.service.script
+        return replace(self.service, script_text=self.cluster.script(self.service.script))
 
     def read(self, *, nowait: bool = False) -> Repository:
         """Return the repository's contents.
@@ -144,7 +155,7 @@ class BackupService:
         """
         printed = self.run("state", *(["alone"] if nowait else [])).splitlines()
         if not any(line.startswith("script ") for line in printed):
-            raise OlderScript
+            raise _OlderScript
         found = repository.parse(printed)
         if found.folder != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.folder}", hint=Hint("apply haop.toml: haop up", "up"))
@@ -231,7 +242,7 @@ def concise_errors() -> Iterator[None]:
         if not before:
             raise
         if reason.startswith("unknown command: "):
-            raise OlderScript from error
+            raise _OlderScript from error
         kind = NotAtTarget if "there was no " in reason else HaopError  # psql does not pass the SQLSTATE on
         raise kind(reason, hint=error.hint) from error
 

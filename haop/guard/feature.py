@@ -14,11 +14,13 @@ from haop.errors import HaopError
 from haop.guard import application_stack, boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
+from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 
 _WITHOUT_WATCH = "no alerts, and no backups after the next restart of the database"
 _SYNC_SECONDS = 60.0
@@ -33,6 +35,12 @@ class GuardFeature(Feature):
         if placement.no_service or not (guard.enabled and guard.service):
             return placement
         return replace(placement, no_service=service.obstacle(cluster, progress))
+
+    def after_new_code(self, cluster: Cluster, progress: Progress) -> None:
+        """Replace the container of a running guard, whose image may lack a library of the new code."""
+        if cluster.project.spec.guard_is_service and cluster.runtime.state(service.NAME).state is State.RUNNING:
+            with tolerated("the guard may not run until haop up"):
+                service.replace_outdated(cluster, progress)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         """Replace an outdated guard's container, and stop a process from before 0.7.0, which has recorded no digest.

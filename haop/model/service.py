@@ -51,6 +51,9 @@ class Service:
     arguments: Mapping[str, str] = field(default_factory=dict)  # of the build
     fallback_base: str | None = None  # the argument BASE of a second attempt, if the build fails
     script: str | None = None  # its entrypoint; None: the image's own
+    script_text: str | None = field(
+        default=None, repr=False
+    )  # A single call runs this in place of the installed script.
     entrypoint: tuple[str, ...] = ()  # another one than the image's, if there is no script
     command: tuple[str, ...] = ()  # arguments of the entrypoint
     environment: Mapping[str, str] = field(default_factory=dict)  # never a secret

@@ -15,7 +15,6 @@ from haop.core.operations import declared, outage, status, up, up_steps
 from haop.core.project import Project, guard_hold
 from haop.core.project.audit import audited
 from haop.core.state.records import pairing, replacement
-from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.service import State
@@ -110,7 +109,6 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
     checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
     if before and assessment.status.primary:
         application.verify(before, checks, operator)
-    BEGUN_RESTORE.remove(cluster.project)
     return assessment
 
 
@@ -118,6 +116,15 @@ def is_interrupted(project: Project) -> bool:
     """Return whether an earlier call has begun to replace the data, and has not started the cluster to its end."""
     record = replacement.pending(project)
     return bool(record and record.is_interrupted and record.by in {COMMAND, replacement.FROM_BACKUP})
+
+
+def start_interrupted(cluster: Cluster, operator: Operator) -> None:
+    """Start the cluster that an interrupted restore has stopped, because a new restore needs its primary."""
+    if cluster.engine.observe().primary:
+        return
+    operator.confirm("An earlier restore was interrupted. Start the cluster first?")
+    with tolerated("the cluster did not start"):  # A single node's data can be replaced all the same.
+        up.up(cluster, operator, operator.consent)
 
 
 def _with_sequences(cluster: Cluster, planned: Plan, request: ClusterRequest, operator: Operator) -> Plan:

@@ -53,7 +53,7 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     Raises:
         HaopError: the restore failed or was refused; the new project is removed, unless only its start failed.
     """
-    begun = _interrupted_copy(request)
+    begun = _interrupted_copy(source, request)
     if begun and (record := BEGUN_RESTORE.read(begun.project)) and record.has_data:
         operator.caution("an earlier call has restored the data; they are started")
         cluster, recovery = begun, None
@@ -76,17 +76,16 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
             "before you use the copy, give these servers another address there, with ALTER SERVER",
         )
     checks.note(f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes")
-    BEGUN_RESTORE.remove(cluster.project)
     return Restored(cluster, assessment, recovery)
 
 
-def _interrupted_copy(request: CopyRequest) -> Cluster | None:
+def _interrupted_copy(source: Cluster, request: CopyRequest) -> Cluster | None:
     """Return the cluster that a killed call with this target has left in the folder, unless it has other data."""
     if not (request.folder / CONFIG).is_file():
         return None
     with suppress(HaopError):  # The folder is then refused as one that is not empty.
         cluster = Cluster.of(load_folder(request.folder.resolve()))
-        begun = install.earlier_call(cluster.project, request.source)
+        begun = install.earlier_call(cluster.project, request.source, source.project.root)
         if begun and (begun.has_data or are_lost(cluster)):
             return cluster
     return None
@@ -113,7 +112,9 @@ def _activate(
             checks.check_plan(cluster, recovery, node)
             checks.confirm()
             note = note_of_new_cluster(recovery, is_copy=True)
-            destination = Destination(cluster=cluster, node=node, source=request.source, note=note, command=None)
+            destination = Destination(
+                cluster=cluster, node=node, source=request.source, note=note, command=None, copy_of=source.project.root
+            )
             install.stage(recovery, destination, checks, operator)
             install.activate(destination, checks)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
@@ -162,7 +163,7 @@ def _new_project(source: Cluster, request: CopyRequest) -> Iterator[Cluster]:
     cluster = Cluster.of(init.write_project(folder, _files(source, folder, request)))
     try:
         cluster = placement.for_render(cluster)
-        install.record_begin(cluster.project, request.source, has_data=False)
+        install.record_begin(cluster.project, request.source, source.project.root, has_data=False)
         yield cluster
     except BaseException:
         with tolerated("services or data of the unfinished copy may be left"):

@@ -3,6 +3,7 @@
 import secrets
 from collections.abc import Collection
 from dataclasses import dataclass
+from pathlib import Path
 
 from haop.addons.unreplicated import unlogged
 from haop.backup import repository
@@ -37,6 +38,7 @@ class Destination:
     # The command whose post-restore tasks `haop up` then does. None for a copy, which continues no cluster.
     command: str | None
     skips_ids: bool = False
+    copy_of: Path | None = None  # the folder of the project that is copied
 
 
 def stage(recovery: Recovery, destination: Destination, checks: Preflight, progress: Progress) -> None:
@@ -60,24 +62,28 @@ def activate(destination: Destination, checks: Preflight, primary: str | None = 
         The node and the folder that keep the former data, if the engine has moved them already.
     """
     cluster, node = destination.cluster, destination.node
-    record_begin(cluster.project, destination.source, has_data=False)
+    record_begin(cluster.project, destination.source, destination.copy_of, has_data=False)
     if destination.command:
         DUE_PASSWORDS.write(cluster.project, checks.due_passwords or None)
         replacement.begin(cluster.project, destination.command, are_older=True)
     moved = cluster.restorable().activate_restored_data(node, primary or node)
-    record_begin(cluster.project, destination.source, has_data=True)
+    record_begin(cluster.project, destination.source, destination.copy_of, has_data=True)
     return moved
 
 
-def record_begin(project: Project, source: Source, *, has_data: bool) -> None:
-    """Record how far the restore of this source has come, for a call that repeats it."""
-    BEGUN_RESTORE.write(project, BegunRestore(target=_target_of(source), lineage=source.lineage, has_data=has_data))
+def record_begin(project: Project, source: Source, copy_of: Path | None, *, has_data: bool) -> None:
+    """Record how far the restore of this source has come, for a call that repeats it. `haop up` removes the record."""
+    origin = str(copy_of) if copy_of else None
+    begun = BegunRestore(target=_target_of(source), lineage=source.lineage, copy_of=origin, has_data=has_data)
+    BEGUN_RESTORE.write(project, begun)
 
 
-def earlier_call(project: Project, source: Source) -> BegunRestore | None:
+def earlier_call(project: Project, source: Source, copy_of: Path | None = None) -> BegunRestore | None:
     """Return the record of an unfinished restore of this source. That call may have asked for the lineage."""
     begun = BEGUN_RESTORE.read_if_intact(project)
-    return begun if begun and begun.target == _target_of(source) and source.lineage in {None, begun.lineage} else None
+    if not begun or begun.copy_of != (str(copy_of) if copy_of else None):
+        return None
+    return begun if begun.target == _target_of(source) and source.lineage in {None, begun.lineage} else None
 
 
 def _target_of(source: Source) -> str:
@@ -90,7 +96,6 @@ def start_earlier_data(cluster: Cluster, checks: Preflight, operator: Operator) 
     assessment = up.up(cluster, operator, lambda _plan: True)
     checks.resumed(assessment.findings)
     checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
-    BEGUN_RESTORE.remove(cluster.project)
     return assessment
 
 

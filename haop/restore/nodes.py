@@ -21,7 +21,6 @@ from haop.core.operations.status import Assessment
 from haop.core.project import locks
 from haop.core.project.audit import audited
 from haop.core.state.records import replacement
-from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.hint import Hint
@@ -209,7 +208,6 @@ def verify(data: Activated, checks: Preflight, operator: Operator) -> None:
     """Report what the running cluster lacks, and try the application's login."""
     report_unlogged(data.cluster, "after a restore", checks, operator)
     checks.run(Check.LOGIN, lambda: trial.of_application(data.cluster, operator))
-    BEGUN_RESTORE.remove(data.cluster.project)
 
 
 def _prepare(cluster: Cluster, source: Source, operator: Operator) -> None:

@@ -10,7 +10,7 @@ worker='' heir='' gentle='' confirmed=''
 action=${1:-receive}
 if [ "$#" -gt 0 ]; then shift; fi
 case $action in
-    receive | tend | health | keep | unkeep | drilled | unsound | point | undone | damaged | restored | fetch | wal_end | server | print_script_format) "$action" "$@" ;;
+    receive | tend | health | keep | unkeep | drilled | unsound | point | undone | damaged | restored | fetch | wal_end | server) "$action" "$@" ;;
     state | take | prune | scan | crossings | records | recover | try | switch | names | running | changes | versions) start_keepalive; "$action" "$@" ;;
     unpack_early) start_keepalive; unpack_early "$@" ;;
     retention) start_keepalive; print_retention ;;

@@ -186,7 +186,7 @@ state() {  # with "alone": without a question to the primary, as for another clu
         echo 'receiving yes'
     fi
     echo "place $repository"
-    print_script_format
+    echo 'script 12'  # The number is the stored format that this script is for.
     if [ -f "$repository/fetching" ] || [ -z "$(find "$wal" "$backups" -type f 2>/dev/null | head -n 1)" ]; then echo 'empty yes'; fi
     former_histories | sed 's/^/former /'
     health checked
@@ -199,5 +199,3 @@ state() {  # with "alone": without a question to the primary, as for another clu
     find backups -mindepth 2 -maxdepth 2 \( -name 'base.tar.*' -o -name backup_manifest -o -name PG_VERSION \) \
         -exec stat -c 'file %n %s %Y' {} + 2>/dev/null || true
 }
-
-print_script_format() { echo 'script 12'; }  # The number is the stored format that this script is for.

@@ -186,12 +186,12 @@ def test_commit_that_a_restore_has_undone(shared, haop):
 
 
 @on_newest
-def test_restore_replaces_an_older_script(shared, haop):
+def test_restore_brings_its_script_if_another_haop_has_applied_the_configuration(shared, haop):
     files = applied.read_folder(shared.project.stack)
-    older = files["backup.sh"].replace(b"| records |", b"|").replace(b" | print_script_format)", b")")
+    older = files["backup.sh"].replace(b"| records |", b"|")
     applied.publish(shared.project.dot_haop / "applied/stack", {**files, "backup.sh": older})
-    commit = insert(shared, 80)
-    done = run(haop, shared, "restore", "cluster", "--dry-run", "--before", commit)
+    arguments = ("restore", "cluster", "--dry-run", "--before", insert(shared, 80))
+    done = run(haop, shared, *arguments)
     assert (done.code, "script of an older haop" in done.err, "haop up" in done.err) == (2, True, True), done
-    done = run(haop, shared, "restore", "table", "ledger", "--sql-only", "--before", commit)
-    assert (done.code, "older haop" in done.err) == (0, False), done
+    (shared.project.applied / applied.PACKAGE).write_text("another")
+    assert run(haop, shared, *arguments).code == 0

@@ -76,6 +76,19 @@ def without_new_keys(new, old):
     return new
 
 
+def assert_restores_before_up(old: Version, project: Path) -> None:
+    old.run(project, "backup")  # It is incremental, if the release and the server have such backups.
+    CURRENT.run(project, "restore", "cluster", "--to-name", "twenty", "--dry-run")
+    assert " has 20 rows" in CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only").out
+
+
+def assert_guard_survives_a_restart(project: Path) -> None:
+    """A restart applies today's code, which the guard's old image cannot run."""
+    cluster = Cluster.of(load(project))
+    CURRENT.run(project, "restart", support.standby_of(cluster), "--yes")
+    await_watching(cluster)
+
+
 def move_to_applied_copy(project: Path) -> None:
     """One `haop up` does it, with one switchover; with one more key the guard becomes a service, too."""
     config = project / "haop.toml"
@@ -139,10 +152,10 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
             assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
-        if (runtime, commit) == ("local", SIXTH) and load(project).spec.postgres >= 17:
-            old.run(project, "backup")  # It is incremental.
-            restored = CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only")
-            assert " has 20 rows" in restored.out
+        if commit != FIRST:
+            assert_restores_before_up(old, project)
+        if (runtime, commit) == ("compose", LAST):
+            assert_guard_survives_a_restart(project)
         if runtime == "compose" and commit in {FIRST, THIRD}:
             move_to_applied_copy(project)
         if commit == FIRST:

@@ -11,13 +11,13 @@ from haop.cli.output import cluster as results
 from haop.cli.output import outcome as screens
 from haop.cli.policy import Policy
 from haop.core.cluster import Cluster
-from haop.core.operations import desired_configuration, heal, up
+from haop.core.operations import desired_configuration, heal
 from haop.core.operations.status import Assessment
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.restore import backup_script, install, nodes
 from haop.restore import cluster as whole
 from haop.restore import copy as staging
+from haop.restore import install, nodes
 from haop.restore.outcome import Kind
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
@@ -26,8 +26,9 @@ from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
 def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
     """Take the cluster back, or restore its lost nodes. `locks_as` is the policy of `haop up`, for the latter."""
     present = Cluster.of(desired_configuration.applied_project(enter_project(ctx)))
-    is_interrupted = whole.is_interrupted(present.project) and not nodes.are_lost(present)
-    if is_interrupted and not request.dry_run and _goes_on(ctx, request, locks_as, yes=yes, as_json=as_json):
+    is_repeated = not request.dry_run and whole.is_interrupted(present.project) and not nodes.are_lost(present)
+    if is_repeated and (begun := install.earlier_call(present.project, request.source)) and begun.has_data:
+        _start_earlier_data(ctx, locks_as, yes=yes, as_json=as_json)
         return
     if of_nodes := nodes.instead_of(request, present):
         _lost_nodes(ctx, of_nodes, locks_as, yes=yes, as_json=as_json)
@@ -35,8 +36,8 @@ def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, ye
     terminal = Terminal(yes)
     checks = Preflight(Kind.CLUSTER, terminal)
     opened = open_cluster(ctx, changing=None if request.dry_run else "restore")
-    if not request.dry_run:
-        backup_script.update(opened, terminal)
+    if is_repeated:
+        whole.start_interrupted(opened, terminal)
     plan = whole.plan(opened, request, checks, terminal)
     if request.dry_run:
         show(screens.plan(checks, [str(plan)]), as_json)
@@ -45,19 +46,13 @@ def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, ye
     show(_result(opened, assessment, plan.recovery, checks), as_json)
 
 
-def _goes_on(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> bool:
-    """Start the cluster that an interrupted restore has left. Return whether that completes this request."""
+def _start_earlier_data(ctx: typer.Context, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
+    """Complete a restore that was interrupted after it had activated its data."""
     terminal = Terminal(yes)
     checks = Preflight(Kind.CLUSTER, terminal)
     opened = open_cluster(ctx, changing="up", locks_as=locks_as)
-    begun = install.earlier_call(opened.project, request.source)
-    if not (begun and begun.has_data):
-        terminal.caution("an earlier restore was interrupted; the cluster is started first")
-        up.up(opened, terminal, terminal.consent)
-        return False
     assessment = install.start_earlier_data(opened, checks, terminal)
     show(_result(opened, assessment, None, checks), as_json)
-    return True
 
 
 def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:

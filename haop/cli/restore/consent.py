@@ -18,14 +18,12 @@ def take_turn(ctx: typer.Context, cluster: Cluster, terminal: Terminal, command:
     Raises:
         Refused: another restore is running.
     """
-    from haop.restore import backup_script
     from haop.restore.tables import scratch
 
     turn = ctx.with_resource(ExitStack())
     if not dry_run:
         turn.enter_context(scratch.one_at_a_time(cluster.project, command))
         scratch.remove_leftovers(cluster, terminal)
-        backup_script.update(cluster, terminal)
     return turn
 
 

@@ -172,6 +172,10 @@ class Cluster:
             common |= rendering.adopted_service_files()
         return {**common, **runtime_files}
 
+    def script(self, name: str) -> str:
+        """Return one rendered script of `stack/`. Unlike `stack`, this writes no certificate."""
+        return self._common()[name]
+
     def _common(self) -> Mapping[str, str]:
         from haop.core.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 

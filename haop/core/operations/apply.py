@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from haop.core.cluster import Cluster
+from haop.core.cluster.feature import features
 from haop.core.operations import render
 from haop.core.project import applied, config_file, data_version, known_folders
 from haop.errors import ConnectionFailed
@@ -28,13 +29,14 @@ def apply(
     """Install the configuration in `cluster` as the one to run, and create these services for it; by default all.
 
     It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
-    with only haop's own edits. Nothing is started or restarted. `is_staged`: this command has applied the same
-    configuration before, so only missing Docker resources are created.
+    with only haop's own edits. Nothing is started or restarted, but for the guard after an update of haop. `is_staged`:
+    this command has applied the same configuration before, so only missing Docker resources are created.
 
     Raises:
         Refused: the configuration is the folder's, and a file of `stack/` was edited by hand.
     """
     project = cluster.project
+    is_update = not applied.is_of_this_haop(project)
     if not is_staged:
         render.write_stack(cluster, progress)
     everything = cluster.services()  # it issues the certificates that are staged
@@ -47,7 +49,11 @@ def apply(
         cluster.runtime.provide(everything)  # their secrets are applied together, and the folder's may be stale
     outdated = cluster.runtime.create(services, progress.step)
     known_folders.remember(project)
-    return Applied(replace(cluster, project=applied.as_applied(project)), outdated)
+    cluster = replace(cluster, project=applied.as_applied(project))
+    if is_update:
+        for feature in features(cluster.deployment):
+            feature.after_new_code(cluster, progress)
+    return Applied(cluster, outdated)
 
 
 def record_applied(cluster: Cluster) -> None:

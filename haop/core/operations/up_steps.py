@@ -16,6 +16,7 @@ from haop.core.project import claims, guard_hold, intent
 from haop.core.project.audit import AuditOutcome, audited
 from haop.core.project.placement import PlacementFailed
 from haop.core.state.records import replacement
+from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.core.state.records.replacement import Replacement, Task
 from haop.errors import HaopError, NodeEnded, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
@@ -107,7 +108,9 @@ class _Up:
                     self._report_writable()
             pending_restarts = self._restart_outdated(outdated)
             self._apply_declarations()
-            return self._verify(pending_restarts)
+            assessment = self._verify(pending_restarts)
+            BEGUN_RESTORE.remove(self._cluster.project)
+            return assessment
 
     def _confirm_moves_and_removals(self) -> None:
         moves = self._host_changes.plan if self._host_changes else ()

@@ -72,6 +72,14 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
         STAGED_ENV.write(project, files[ENV])
 
 
+def is_of_this_haop(project: Project) -> bool:
+    """Return whether this haop has applied the configuration. Earlier releases may not have said which one has."""
+    try:
+        return (project.applied / PACKAGE).read_bytes() == package.digest().encode()
+    except OSError:
+        return False
+
+
 def as_applied(project: Project) -> Project:
     """Return a copy of the project that counts as the configuration which the cluster runs. Writes nothing.
 

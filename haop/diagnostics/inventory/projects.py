@@ -20,7 +20,7 @@ from haop.model.hint import Hint
 from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import RestoreLimits
 from haop.model.service import State
-from haop.system import package, privileges
+from haop.system import privileges
 
 
 class Step(StrEnum):
@@ -136,7 +136,7 @@ def _described(summary: ProjectSummary, project: Project, problem: Problem | Non
         folder=str(project.root) if project.uses_folder else summary.folder,
         records=str(project.records),
         step=_step(project),
-        needs_up=_needs_up(project),
+        needs_up=not applied.is_of_this_haop(project),
         folder_problem=problem,
     )
 
@@ -152,14 +152,6 @@ def _step(project: Project) -> Step:
     if not spec.deployment.in_containers:
         return Step.LOCAL
     return Step.ADOPTED if spec.application.service or ADOPTION.exists(project) else Step.CLUSTER
-
-
-def _needs_up(project: Project) -> bool:
-    """Return whether another haop than this one has applied the configuration; earlier ones may not have said which."""
-    try:
-        return (project.applied / applied.PACKAGE).read_bytes() != package.digest().encode()
-    except FileNotFoundError:
-        return True
 
 
 def _with_status(summary: ProjectSummary, found: status.Assessment) -> ProjectSummary:

@@ -18,6 +18,8 @@ _TEMPORARY_DATA = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary conta
 _VOLUME, _SHARED = "/srv/node", "/srv/cluster"  # in the container of a job
 # Runs a script, and keeps its process group ID in a file while it runs.
 _WITH_PID_FILE = 'echo "$$" >"$0"; code=0; sh "$@" || code=$?; rm -f "$0"; exit "$code"'
+# Runs a script whose text is in four arguments, because Linux limits each. It needs a file: the script calls itself.
+_FROM_TEXT = 'printf %s "$1$2$3$4" >"$0.$$" && chmod 644 "$0.$$" && mv "$0.$$" "$0" && shift 4 && exec sh "$0" "$@"'
 
 
 def run_script(
@@ -26,9 +28,9 @@ def run_script(
     """Run the script in the service's container. `docker exec` outlives its client, so haop kills it on an error."""
     pid_file, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
     try:
-        script = f"/etc/haop/{service.script}"
+        script = _script_arguments(service)
         return containers.execute(
-            service.name, "sh", "-c", _WITH_PID_FILE, pid_file, script, *arguments, user=user, receive=receive
+            service.name, "sh", "-c", _WITH_PID_FILE, pid_file, *script, *arguments, user=user, receive=receive
         )
     except BaseException:
         with suppress(HaopError):  # the script has usually ended; its own error follows
@@ -78,7 +80,7 @@ def run_isolated(
     return run_isolated(
         containers,
         images.nearest(containers, own) if own else service.image,
-        ("sh", f"/etc/haop/{service.script}", *arguments),
+        ("sh", *_script_arguments(service), *arguments),
         report,
         environment={**service.environment, **more},
         volumes_from=node,
@@ -87,6 +89,15 @@ def run_isolated(
         writable=writable,
         platform=platform,
     )
+
+
+def _script_arguments(service: Service) -> tuple[str, ...]:
+    """Return the arguments with which `sh` runs a service's script."""
+    if not (text := service.script_text):
+        return (f"/etc/haop/{service.script}",)
+    size = len(text) // 4 + 1
+    parts = (text[part * size : (part + 1) * size] for part in range(4))
+    return ("-c", _FROM_TEXT, f"/dev/shm/{service.script}", *parts)  # noqa: S108 - only the service's processes are there
 
 
 def run_job(

@@ -4,15 +4,18 @@ Each service has a folder below `.haop/local/`: `data`, the fence marker `data.f
 All nodes share `cluster/`. `.haop/processes/` records the process of each node.
 """
 
+import atexit
 import os
 import shutil
 import signal
+import tempfile
 import threading
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import datetime
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path, PurePosixPath
+from typing import IO
 
 import psutil
 
@@ -283,6 +286,8 @@ class LocalRuntime(Runtime):
         }
         assert service.script, "a process has no image with an entrypoint"
         script = (folder / "files" if service.script in service.files else self._stack) / service.script
+        if service.script_text:
+            script = Path(_temporary_script(service.script_text).name)
         return ("sh", str(script), *service.command), environment
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
@@ -413,3 +418,14 @@ class LocalRuntime(Runtime):
         (name,) = names
         self._await_log(name)
         return logs.newest_first(self._folders.root, name, self.run_as)
+
+
+@cache
+def _temporary_script(text: str) -> IO[str]:
+    """Return a file with this text that the servers' user can read. It lasts until this process ends."""
+    file = tempfile.NamedTemporaryFile("w", prefix="haop-", suffix=".sh", encoding="utf-8")  # noqa: SIM115 - closed at the exit
+    atexit.register(file.close)
+    file.write(text)
+    file.flush()
+    Path(file.name).chmod(0o644)
+    return file

@@ -11,12 +11,13 @@ class BegunRestore:
 
     target: str  # A repeated command goes on only if it asks for the same state.
     lineage: str | None
+    copy_of: str | None  # The folder of the project whose backups `haop copy` restores.
     has_data: bool  # The nodes start on the restored data.
 
 
 BEGUN_RESTORE = Record(
     "restore-begun.json",
     BegunRestore,
-    about="The target of a `haop restore cluster` or `haop copy` that has not come to its end.",
+    about="The target of a `haop restore cluster` or `haop copy` that has not started its data yet.",
     deleted=Deleted.WITH_DATA,
 )
