@@ -265,6 +265,8 @@ def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
         write(old, project, 11, 20)
         append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
         append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+        if commit == LAST:  # The store's copy of the configuration gets it, too.
+            append(project / "haop.toml", "[compatibility]\nformer_event_names = true")
         old.run(project, "up", "--yes", code=baseline_exit_code(project))
         notes = [project.with_name("backups") / name for name in ("offsite.copied", "offsite.backups")]
         wait_until(

@@ -13,7 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.application import Stack
 from tests.failure_points import interrupt
-from tests.guard.conftest import await_healthy, await_primary, await_watching
+from tests.guard.conftest import await_primary, await_watching
 from tests.releases.clusters import rows, write
 from tests.releases.versions import CURRENT, LAST, Version, append, project_of, released, start
 from tests.steps.adoption.shop import ROWS, SHOP, fail_over
@@ -82,7 +82,7 @@ def complete(project: Path, *steps: str) -> None:
 
 
 @pytest.mark.runtimes("local")
-def test_local_project(runtime):
+def test_local_project_whose_old_guard_fails_over_meanwhile(runtime):
     with released(LAST) as old, project_of(old, runtime) as project:
         start(old, project)
         add_former_keys(old, project)
@@ -92,7 +92,7 @@ def test_local_project(runtime):
         await_watching(cluster := Cluster.of(load(project)))
         cluster.runtime.kill("db1")
         await_primary(cluster, but="db1")
-        await_healthy(cluster)
+        wait_until(lambda: cluster.engine.observe().standbys, deadline=120, waiting_for="the rejoin")
 
         complete(project)
         assert rows(project) == [*range(1, 11)]
