@@ -295,6 +295,8 @@ def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
         CURRENT.run(empty, "restore", "machine", str(kept), "--to-time", times[10].isoformat(), "--yes")
         with cleaned_up(empty):
             assert rows(empty) == [*range(1, 11)]
+            for configuration in (empty, load(empty).applied):
+                assert "[compatibility]" not in (configuration / "haop.toml").read_text().splitlines()
 
 
 def test_production_is_restored_from_a_store_shared_with_a_rehearsal():

@@ -37,7 +37,8 @@ SUMMARIZER = "SELECT setting, source FROM pg_settings WHERE name = 'summarize_wa
 def add_former_keys(old: Version, project: Path) -> None:
     """Let the release apply keys that this checkout no longer has."""
     config = project / "haop.toml"
-    config.write_text(re.sub(r"(?m)^\[backup\].*\n", r"\g<0>adaptive = true\n", config.read_text()))
+    if not has_former_keys(project):  # Some commands of the release write `adaptive` themselves.
+        config.write_text(re.sub(r"(?m)^\[backup\].*\n", r"\g<0>adaptive = true\n", config.read_text()))
     append(config, "# The owner's comment.\n[compatibility]\nformer_event_names = true")
     old.run(project, *UP, code=None)
     assert has_former_keys(load(project).applied)
@@ -76,9 +77,12 @@ def complete(project: Path, *steps: str) -> None:
     assert done.code in {0, 3}, done.out + done.err
     assert "migrated" not in done.err
     assert not has_former_keys(load(project).applied)
-    findings = CURRENT.json(project, "status", code=done.code)["findings"]
-    assert {finding["code"] for finding in findings if finding["severity"] == "error"} == set()
-    assert {finding["code"] for finding in findings}.isdisjoint({"not-applied", "guard-outdated", "restart-needed"})
+
+
+def assert_nothing_is_left(project: Path) -> None:
+    findings = CURRENT.json(project, "status", code=None)["findings"]
+    left = {"not-applied", "guard-outdated", "restart-needed"}
+    assert [finding for finding in findings if finding["severity"] == "error" or finding["code"] in left] == []
 
 
 @pytest.mark.runtimes("local")
@@ -95,6 +99,7 @@ def test_local_project_whose_old_guard_fails_over_meanwhile(runtime):
         wait_until(lambda: cluster.engine.observe().standbys, deadline=120, waiting_for="the rejoin")
 
         complete(project)
+        assert_nothing_is_left(project)
         assert rows(project) == [*range(1, 11)]
 
 
@@ -107,6 +112,8 @@ def test_adopted_project_whose_old_guard_fails_over_meanwhile(folder):
         fail_over(stack)
 
         complete(stack.project, "haop.migration.servers.add_own_superuser")
+        stack.compose("up", "--detach", "--wait")  # The adopted service keeps its script until the next deployment.
+        assert_nothing_is_left(stack.project)
         assert stack.await_sql(ROWS) == "1000"
 
 
@@ -120,6 +127,7 @@ def test_protected_project_and_its_server():
         assert stack.sql(SUMMARIZER) == "on|configuration file"
 
         complete(stack.project, "haop.steps.protect.setup.add")
+        assert_nothing_is_left(stack.project)
         assert stack.sql(SUMMARIZER) == "off|default"
 
         stack.sql("ALTER SYSTEM SET summarize_wal = on", "SELECT pg_reload_conf()")

@@ -59,7 +59,7 @@ class Version:
         done = self._python("-m", "haop", *arguments, cwd=project, stdin=stdin)
         return support.CommandResult(done.returncode, done.stdout, done.stderr)
 
-    def json(self, project: Path, *arguments: str, code: int = 0):
+    def json(self, project: Path, *arguments: str, code: int | None = 0):
         return json.loads(self.run(project, *arguments, "--json", code=code).out)
 
     def script(self, name: str, *arguments: str, cwd: Path):

@@ -255,7 +255,7 @@ class Project:
             loss=loss,
         )
         values = {**asdict(event), "at": event.at.isoformat(timespec="milliseconds")}
-        for optional in ("phases", "loss"):  # unknown to earlier versions of haop
+        for optional in ("phases", "loss"):  # Most events have neither.
             if values[optional] is None:
                 del values[optional]
         event_log.append(self.records, values)

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 from haop.core.project import CONFIG, ENV, Edit, Project, env_file, toml_text
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
+from haop.model.config import reading
 from haop.steps.follow import peer_files
 from haop.steps.peer.settings import TABLE
 
@@ -164,7 +165,7 @@ def _merged_keys(*texts: str, skipped: Collection[str] = ()) -> dict[_Key, Any]:
 
 
 def _keys(text: str) -> dict[_Key, Any]:
-    return dict(_flattened(toml_text.parse(text), ""))
+    return dict(_flattened(reading.parse(reading.normalise_text(text)), ""))
 
 
 def _flattened(table: Mapping[str, Any], name: str) -> Iterator[tuple[_Key, Any]]:
