@@ -148,6 +148,8 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         assert without_new_keys(CURRENT.json(project, "drill", "history"), history) == history
         assert without_new_keys(CURRENT.json(project, "drill", "show", report["id"]), report) == report
         assert report["id"] in CURRENT.run(project, "drill", "history").out
+        if commit != FIRST and runtime != "hosts":
+            assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert report["new_primary"] in CURRENT.run(project, "drill", "show", "last").out
 
         if commit != FIRST:
@@ -164,8 +166,6 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
             assert "[compatibility]" not in (project / "haop.toml").read_text().splitlines()
             CURRENT.run(project, "restore-point", "twenty")
         primary = healthy_primary(project, "up", "--yes")
-        if commit != FIRST and runtime != "hosts":
-            assert [each["name"] for each in CURRENT.json(project, "backup", "list")["restore_points"]] == ["twenty"]
         assert CURRENT.json(project, "switchover", "--yes")["new_primary"] != primary
         write(CURRENT, project, 21, 30)
         assert rows_by_node(project) == {"db1": 30, "db2": 30}
