@@ -112,5 +112,9 @@ def cluster(*nodes: NodeStatus, slots: Iterable[Slot] | None = None) -> ClusterS
 def finding_codes(*modules: str) -> set[str]:
     """The codes of all findings that these modules of haop can make, read from their source."""
     texts = ((Path(haop.__file__).parent / module).read_text(encoding="utf-8") for module in modules)
-    made = (line.partition("code=")[2].partition(", severity")[0] for text in texts for line in text.splitlines())
+    made = (
+        re.split(", (?:severity|message)", line.partition("code=")[2])[0]
+        for text in texts
+        for line in text.splitlines()
+    )
     return {code for expression in made for code in re.findall(r'"([a-z][a-z-]+)"', expression)}

@@ -137,7 +137,7 @@ def tool(name: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
 def test_every_command_in_a_page_exists_with_its_options(page: Path) -> None:
-    assert_commands_exist(page.read_text())
+    assert_commands_exist(re.sub(r"(?s)### Removed spellings\n.*?\n#", "", page.read_text()))
 
 
 def test_every_command_of_haop_explain_exists_with_its_options() -> None:

@@ -79,7 +79,9 @@ def without_new_keys(new, old):
 def assert_restores_before_up(old: Version, project: Path) -> None:
     old.run(project, "backup")  # It is incremental, if the release and the server have such backups.
     CURRENT.run(project, "restore", "cluster", "--to-name", "twenty", "--dry-run")
-    assert " has 20 rows" in CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only").out
+    printed = CURRENT.run(project, "restore", "table", "ledger", "--latest", "--sql-only").out
+    assert " has 20 rows" in printed
+    CURRENT.run(project, "psql", "--command", f"DROP SCHEMA {re.search('restored_[0-9_]+', printed)[0]} CASCADE")
 
 
 def assert_guard_survives_a_restart(project: Path) -> None:

@@ -58,7 +58,7 @@ def follow_with_the_release(first, second):
 
 
 def upgrade(shell):
-    """As docs/compatibility.md says."""
+    """As the changelog says."""
     shell.install()
     shell.haop("status")
     shell.haop("up", "--yes")

@@ -203,7 +203,7 @@ class GuardKilled(Drill):
             pids.send_signal(guard.pid, guard.process, signal.SIGKILL)
             stage.note("guard killed", stage.target)
         stage.fault_resources.close()  # the next guard does not wait
-        if not guard or stage.promotion():  # a guard that an older haop has started does not wait
+        if not guard or stage.promotion():
             stage.mark_inconclusive("the guard had already promoted a standby when it was killed")
         stage.hold(2)
         self.undo(stage)
