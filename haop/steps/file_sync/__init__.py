@@ -3,6 +3,6 @@
 - What is synced: `survey` examines the source, `plan` chooses, and `recording` makes `synced_mounts`.
 - The containers: `supervision` runs `sender` on the source, and `containers` runs `receiver` on the follower. They
   talk by `protocol`, through `tunnel`.
-- One sync of one mount: begin with `mount_sync`, then `differences`. `store` keeps the files that a sync replaces.
+- One sync of one mount: begin with `mount_sync`, then `differences` and `fates`. `store` keeps the replaced files.
 - For the operator: `findings` and `acknowledgement`.
 """

@@ -16,7 +16,8 @@ from haop.model.text import counted, size
 from haop.steps.file_sync import compose_files, rsync, sqlite_files
 from haop.steps.file_sync.changes import Change, Fate, batches, parent_folders
 from haop.steps.file_sync.checksums import ChecksumCandidates
-from haop.steps.file_sync.differences import Comparison, Differences, History
+from haop.steps.file_sync.differences import Comparison, Differences
+from haop.steps.file_sync.fates import History
 from haop.steps.file_sync.local_files import LocalFiles
 from haop.steps.file_sync.protocol import HEARTBEAT_SECONDS, PARTIAL, ContainerMount, SourceDaemon, SyncTask
 from haop.steps.file_sync.store import KEPT, SET_ASIDE, Manifest, Store
@@ -109,11 +110,11 @@ class MountSync:
         history, inherited = History(source_wins=self._mount.name != COMPOSE_FOLDER), daemon.inherited
         if not inherited or inherited.term != self._task.served_term:
             return history
-        differing = frozenset(excluded_in(self._mount.name, inherited.edited)) if inherited.has_all_edits else None
+        conflicts = frozenset(excluded_in(self._mount.name, inherited.edited)) if inherited.has_all_edits else None
         hidden = inherited.hidden.get(self._mount.name)
         if not hidden or not set(hidden) <= set(self.hidden):  # the other machine never got some of these files
-            return replace(history, differing=differing)
-        return replace(history, shared_until=inherited.until, differing=differing)
+            return replace(history, conflicting_paths=conflicts)
+        return replace(history, last_synced_at=inherited.until, conflicting_paths=conflicts)
 
     def _apply(self, wanted: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
         """Apply the changes that fit on the disk; raise `NoRoom` if any is left."""
