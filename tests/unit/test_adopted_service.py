@@ -14,6 +14,7 @@ from haop.core.project import CONFIG, load, toml_text
 from haop.core.runtimes.compose import preflight, spare_ports
 from haop.errors import HaopError, Refused
 from haop.steps.adoption import memory, plan
+from haop.steps.adoption.options import AdoptOptions
 from haop.steps.file_sync import compose_files
 from tests.unit.samples.adoption import NAME, adoption
 from tests.unit.samples.old_container import OLD, SERVER
@@ -30,7 +31,7 @@ def formatted(text):
 
 @pytest.mark.parametrize("published", [{}, {5432: ("127.0.0.1", 5432)}])
 def test_nodes_leave_the_usual_ports_to_the_service(published):
-    ports = plan._node_ports(replace(OLD, published=published), SERVER, plan.AdoptOptions(), in_place=True)
+    ports = plan._node_ports(replace(OLD, published=published), SERVER, AdoptOptions(), in_place=True)
     assert min(ports) >= spare_ports.FIRST_PORT
 
 

@@ -22,6 +22,7 @@ from haop.model.service import Endpoint
 from haop.steps.adoption import plan
 from haop.steps.adoption.facts import OldDatabase, OldRole
 from haop.steps.adoption.findings import port_findings
+from haop.steps.adoption.old_passwords import known_passwords
 from haop.steps.adoption.problems import (
     application_database,
     container_problems,
@@ -231,8 +232,8 @@ def test_a_password_is_found_in_the_variables_of_the_project(variable):
     server = replace(
         SERVER, roles=(OldRole("app", True, False, verifier("a@b c")),), databases=(OldDatabase("shop", "app", True),)
     )
-    assert plan.known_passwords(OLD, server, ()) == {}
-    assert plan.known_passwords(replace(OLD, variables=("other", variable)), server, ()) == {"app": "a@b c"}
+    assert known_passwords(OLD, server, ()) == {}
+    assert known_passwords(replace(OLD, variables=("other", variable)), server, ()) == {"app": "a@b c"}
 
 
 @pytest.mark.parametrize("password", ["it's", "a\\b", "$HOME #x", '"'])

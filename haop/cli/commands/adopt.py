@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.steps.adoption.facts import AdoptionPlan
     from haop.steps.adoption.late_options import LateOptions
-    from haop.steps.adoption.plan import AdoptOptions
+    from haop.steps.adoption.options import AdoptOptions
     from haop.steps.adoption.repair import RepairPlan
 
 _NODES = 2
@@ -149,24 +149,25 @@ def adopt(
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
-    from haop.steps.adoption import lost_folder, repair, request
+    from haop.steps.adoption import lost_folder, old_passwords, repair, request
     from haop.steps.adoption import plan as planning
     from haop.steps.adoption.late_options import LateOptions
+    from haop.steps.adoption.options import AdoptOptions
 
     base, files = planning.resolve_compose_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
     backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
     late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
     store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=not (yes or as_json), dry_run=dry_run)
-    store.files = FilesSetup(backup_files, exclude or (), may_ask=not (yes or dry_run or as_json), as_json=as_json)
+    may_ask = not (yes or dry_run or as_json)
+    store.files = FilesSetup(backup_files, exclude or (), may_ask=may_ask, as_json=as_json)
     if not directory and (lost := lost_folder.find_lost_folder(container, base)):
         _repair(
             repair.plan(lost.root, lost.record, files, lost), late, store, dry_run=dry_run, yes=yes, as_json=as_json
         )
         return
-    may_ask = not (yes or dry_run or as_json)
-    passwords = planning.read_passfile(passfile) if passfile else ()
-    options = planning.AdoptOptions(
+    passwords = old_passwords.read_passfile(passfile) if passfile else ()
+    options = AdoptOptions(
         name=name,
         files=files,
         nodes=nodes or _NODES,

@@ -45,6 +45,7 @@ from haop.steps.adoption import (
 )
 from haop.steps.adoption.container import OldContainerClient, connect_client
 from haop.steps.adoption.facts import AdoptionPlan
+from haop.steps.adoption.old_passwords import known_passwords
 from haop.steps.adoption.outage import AdoptionOutage
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
@@ -250,7 +251,7 @@ def _prepare(
     _rehearse(cluster, record, client, progress)
     with _replacing_rehearsal(cluster, record), progress.step(f"create haop's roles in {old.name}, write a checkpoint"):
         server = docker.query_catalogue(old)
-        known = plan.known_passwords(old, server, passwords)
+        known = known_passwords(old, server, passwords)
         docker.run_script(old, accounts.script(cluster, record.accounts, server, known))
         docker.checkpoint(old)
 
@@ -332,7 +333,7 @@ def _dump_and_restore(
         override_file.remove(record.override)
     docker.start(old.id, record.restart)  # if haop was killed
     old, server = docker.await_server(old.id)
-    known = plan.known_passwords(old, server, passwords)
+    known = known_passwords(old, server, passwords)
     if reasons := problems.server_problems(old, server, len(spec.nodes), known):
         raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
     docker.create_volume(spec.application.volumes["db1"])
