@@ -325,9 +325,12 @@ class Repository:
         return Lsn(number * self.segment_bytes), max(known, default=None)
 
     def chain(self, backup: Backup) -> list[str]:
-        """Return the IDs of a backup and of its parents."""
-        parent = next((each for each in self.backups if each.id == backup.parent), None)
-        return [*(self.chain(parent) if parent else ()), backup.id]
+        """Return the IDs of a backup and of its parents, the oldest first. Damaged files may name a circle."""
+        parents, chain, parent = {known.id: known.parent for known in self.backups}, [backup.id], backup.parent
+        while parent is not None and parent in parents and parent not in chain:
+            chain.insert(0, parent)
+            parent = parents[parent]
+        return chain
 
     def is_usable(self, backup: Backup) -> bool:
         """Return whether the backup is undamaged and belongs to the current history."""

@@ -30,6 +30,15 @@ class Lsn:
             raise ValueError(f"not an LSN: {text!r}")
         return cls((int(match[1], 16) << 32) + int(match[2], 16))
 
+    @classmethod
+    def of_segment(cls, name: str, size: int) -> Self:
+        """Return the position at which the WAL segment with this file name begins.
+
+        >>> str(Lsn.of_segment("000000010000000100000002.partial", 2**24))
+        '1/2000000'
+        """
+        return cls((int(name[8:16], 16) << 32) + int(name[16:24], 16) * size)
+
     def segment(self, timeline: int, size: int) -> str:
         """Return the name of the WAL segment that contains this position.
 
