@@ -107,9 +107,18 @@ remove_expired() {  # of one history; prints the IDs of the removed backups
         awk -v since="$(list_backups | awk -v oldest="$oldest" '$1 == oldest { print $7 }')" \
             '$2 >= since + 0' "$repository/points" | write_file "$repository/points" || true
     fi
-    if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | write_file "$repository/offsite.removed" || true; fi
+    if [ -f "$repository/offsite.removed" ]; then shorten_removed | write_file "$repository/offsite.removed" || true; fi
     prune_abandoned
     report_periodic
+}
+
+# The store deletes only what offsite.removed names. So an older name stays for as long as the store lists that backup or segment.
+shorten_removed() {
+    { sed 's/^/stored /' "$repository/offsite.stored" 2>/dev/null || true; cat "$repository/offsite.removed"; } |
+        awk -v old="$(($(wc -l <"$repository/offsite.removed") - 20000))" '
+            function stem(name) { sub(/[.\/].*/, "", name); return name }
+            $1 == "stored" { stored[stem($3)] = 1; next }
+            ++count > old + 0 || stem(substr($0, index($0, "/") + 1)) in stored'
 }
 
 prune_wal() {  # deletes WAL before the window, except the WAL of the backups marked "alone"
