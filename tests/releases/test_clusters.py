@@ -87,7 +87,7 @@ def assert_restores_before_up(old: Version, project: Path) -> None:
 def assert_guard_survives_a_restart(project: Path) -> None:
     """A restart applies today's code, which the guard's old image cannot run."""
     cluster = Cluster.of(load(project))
-    CURRENT.run(project, "restart", support.standby_of(cluster), "--yes")
+    CURRENT.run(project, "restart", support.standby_of(cluster), "--yes", code=baseline_exit_code(project))
     await_watching(cluster)
 
 
