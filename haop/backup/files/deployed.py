@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from haop.application import compose_project, data_mounts, declared, path_origins
 from haop.application.compose_project import ComposeProject
@@ -31,7 +32,7 @@ from haop.core.project import CONFIG
 from haop.model import saved_text
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
-_FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))
+_FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{key}" for key in ("working_dir", "config_files", "environment_file"))
 _ENDED = {"created", "exited", "dead", "removing"}
 
 
@@ -43,7 +44,7 @@ class Container:
     image: str
     pid: int = 0
     users: tuple[int, ...] = ()
-    data: DataDirectory | None = None  # of the database
+    data: DataDirectory | None = None  # Only a database has one.
 
     @property
     def service(self) -> str:
@@ -54,28 +55,28 @@ class Container:
 class Observed:
     """What Docker says about the application."""
 
-    containers: tuple[Container, ...]  # the newest first
-    volumes: Mapping[str, Listed]  # those that the containers mount, by name
+    containers: tuple[Container, ...]  # The newest comes first.
+    volumes: Mapping[str, Listed]  # The volumes that the containers mount, by name.
 
 
 def observe(docker: Docker, containers: Sequence[Listed], databases: Collection[str]) -> Observed:
     """Inspect these containers, of which the newest comes first. An adopted service has only haop's mounts."""
-    own = [{**each} for each in containers if ADOPTED_SERVICE_OF not in each["Labels"]]
+    own = [dict(container) for container in containers if ADOPTED_SERVICE_OF not in container["Labels"]]
     with translate_errors("inspect the application's containers"):
         inspected = [*listing.inspected(docker.client, own)]
         volumes = docker.client.volumes()["Volumes"] or ()
-    found = (
+    described = tuple(
         Container(
-            listed=each,
+            listed=listed,
             image=details["Config"]["Image"],
             pid=details["State"]["Pid"],
-            users=tuple(service_users(docker, {}, [each])),
-            data=DataDirectory.of_container(details) if each["Labels"][SERVICE] in databases else None,
+            users=tuple(service_users(docker, {}, [listed])),
+            data=DataDirectory.of_container(details) if listed["Labels"][SERVICE] in databases else None,
         )
-        for each, details in inspected
+        for listed, details in inspected
     )
-    names = {mount.get("Name") for each in own for mount in each["Mounts"]}
-    return Observed(tuple(found), {each["Name"]: each for each in volumes if each["Name"] in names})
+    mounted = {mount.get("Name") for container in own for mount in container["Mounts"]}
+    return Observed(described, {volume["Name"]: volume for volume in volumes if volume["Name"] in mounted})
 
 
 def is_on_disk(project: ComposeProject) -> bool:
@@ -89,13 +90,13 @@ def latest_deployment(containers: Sequence[Listed], known: Layout | None) -> tup
     Compose does not recreate a service that has not changed, so the others may name the folder of an old release. A
     running container comes first, unless it is older than the known deployment, whose services may only be stopped.
     """
-    own = (each for each in containers if ADOPTED_SERVICE_OF not in each["Labels"])
-    ordered = sorted(own, key=lambda each: each["State"] in _ENDED)
-    found = [(_project(each["Labels"]), float(each["Created"])) for each in ordered]
+    own = (container for container in containers if ADOPTED_SERVICE_OF not in container["Labels"])
+    running_first = sorted(own, key=lambda container: container["State"] in _ENDED)
+    candidates = [(_project(container["Labels"]), float(container["Created"])) for container in running_first]
     if known:
-        later = [(project, at) for project, at in found if at >= known.deployed_at]
-        found = [*later, (known.project, known.deployed_at), *found]
-    for project, at in found:
+        later = [(project, at) for project, at in candidates if at >= known.deployed_at]
+        candidates = [*later, (known.project, known.deployed_at), *candidates]
+    for project, at in candidates:
         if project.files and is_on_disk(project):
             return replace(project, files=tuple(compose_project.existing_files(project))), at
     return None
@@ -107,14 +108,14 @@ def has_untrusted_link(latest: Selection, layout: Layout, observed: Observed) ->
     A service must not bring other paths of the machine into the snapshots, and so into the reach of a restore.
     """
     mounts = latest.manifest.mounts
-    writable = [each.location for each in mounts if data_mounts.is_written(each.name, layout.declared)]
+    writable = [mount.location for mount in mounts if data_mounts.is_written(mount.name, layout.declared)]
     inner = (
-        os.path.realpath(outer) + each.location.removeprefix(outer)
-        for each in mounts
+        os.path.realpath(outer) + mount.location.removeprefix(outer)
+        for mount in mounts
         for outer in writable
-        if is_below(each.location, outer)
+        if is_below(mount.location, outer)
     )
-    targets = {real for each in inner if (real := os.path.realpath(each)) != each and not latest.includes(real)}
+    targets = {real for path in inner if (real := os.path.realpath(path)) != path and not latest.includes(real)}
     mounted = (
         folder
         for container in observed.containers
@@ -129,31 +130,28 @@ def follow(layout: Layout, observed: Observed) -> Layout:
 
     A known mount stays unless another has taken its name or its place: its service may only be stopped.
     """
-    found = latest_deployment([each.listed for each in observed.containers], layout)
-    project, deployed_at = found or (layout.project, layout.deployed_at)
-    site, stack = ComposeLocation.of(project), layout.declared
-    services, users = {**stack.services}, {**layout.users}
-    mounts, folders = list[DeclaredMount](), dict[str, str]()
-    counted = [
-        each
-        for each in observed.containers
-        if each.listed["State"] not in _ENDED or each.listed["Labels"].get(_FOLDER) == project.folder
+    deployment = latest_deployment([container.listed for container in observed.containers], layout)
+    project, deployed_at = deployment or (layout.project, layout.deployed_at)
+    site, known = ComposeLocation.of(project), layout.declared
+    # A stopped container of an earlier release says nothing about today's mounts.
+    current = [
+        container
+        for container in observed.containers
+        if container.listed["State"] not in _ENDED or container.listed["Labels"].get(_FOLDER) == project.folder
     ]
-    for container in counted:
-        own = [each for each in container.listed["Mounts"] if _has_name(each)]
-        for each in own:
-            mount = _declared(each, container, layout, project, observed)
-            if each["Type"] == "bind":
-                mount = _with_real_folder(mount, each, container, site, folders)
+    mounts, real_folders = list[DeclaredMount](), dict[str, str]()
+    services, users = {**known.services}, {**layout.users}
+    for container in current:
+        for listed in filter(_has_name, container.listed["Mounts"]):
+            mount = _declared(listed, container, layout, project, observed)
+            if listed["Type"] == "bind":
+                mount = _with_real_folder(mount, listed, container, site, real_folders)
             mounts.append(mount)
-        if container.service not in layout.databases:
-            known = services.get(container.service, {}).get("volumes", ())
-            volumes = {each["target"]: each for each in known}
-            volumes |= {m["Destination"]: {"target": m["Destination"], "read_only": not m["RW"]} for m in own}
-            services[container.service] = {"image": container.image, "volumes": [*volumes.values()]}
-            users[container.service] = tuple(sorted({*users.get(container.service, ()), *container.users}))
-    mounts += [*_remaining(stack.mounts, mounts, {each.service for each in counted}, site)]
-    name = stack.project if compose_project.has_default_name(project) else project.name
+        if (service := container.service) not in layout.databases:
+            services[service] = _service_keys(container, services.get(service, {}))
+            users[service] = tuple(sorted({*users.get(service, ()), *container.users}))
+    mounts += [*_remaining(known.mounts, mounts, {container.service for container in current}, site)]
+
     databases, limits = layout.databases, _limits_in(project, layout)
     for service, recorded in layout.databases.items():
         server = next((other for other in observed.containers if other.service == service and other.data), None)
@@ -161,15 +159,25 @@ def follow(layout: Layout, observed: Observed) -> Layout:
             databases[service] = server.data
         own_mounts = [mount for mount in mounts if mount.service == service]
         limits = _with_closed_data(limits, databases[service], server, own_mounts, site)
+
+    name = known.project if compose_project.has_default_name(project) else project.name
     return replace(
         layout.with_databases(databases),
         project=project,
         deployed_at=deployed_at,
-        declared=replace(stack, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
+        declared=replace(known, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
         limits=limits,
         users=users,
-        earlier_folders={path: real for path, real in folders.items() if real != os.path.realpath(path)},
+        earlier_folders={path: real for path, real in real_folders.items() if real != os.path.realpath(path)},
     )
+
+
+def _service_keys(container: Container, known: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the image and the volumes of a container's service, in the form of a Compose file."""
+    volumes = {volume["target"]: volume for volume in known.get("volumes", ())}
+    for mount in filter(_has_name, container.listed["Mounts"]):
+        volumes[mount["Destination"]] = {"target": mount["Destination"], "read_only": not mount["RW"]}
+    return {"image": container.image, "volumes": [*volumes.values()]}
 
 
 def _project(labels: Mapping[str, str]) -> ComposeProject:
@@ -192,10 +200,12 @@ def _declared(
     started = _project(container.listed["Labels"])
     folder = started.folder or project.folder
     site, origin = ComposeLocation(folder, project.name), mount.get("Name") or os.path.normpath(mount["Source"])
-    is_unseen = mount["Type"] == "bind" and not os.path.lexists(origin)  # as a path of Docker's virtual machine
-    for each in (each for each in layout.declared.mounts if each.service == container.service and each.source):
-        if site.locate(each.volume or each.source) == origin or (is_unseen and each.target == mount["Destination"]):
-            return each if each.is_file else replace(each, target=mount["Destination"])
+    is_unseen = mount["Type"] == "bind" and not os.path.lexists(origin)  # Docker may run in a virtual machine.
+    for known in layout.declared.mounts:
+        if known.service != container.service or not known.source:
+            continue
+        if site.locate(known.volume or known.source) == origin or (is_unseen and known.target == mount["Destination"]):
+            return known if known.is_file else replace(known, target=mount["Destination"])
     new = DeclaredMount(service=container.service, target=mount["Destination"], source=origin)
     if mount["Type"] == "bind":
         return replace(new, source=_as_written(origin, replace(project, folder=folder), layout.home))
@@ -222,7 +232,7 @@ def _as_written(path: str, project: ComposeProject, home: str) -> str:
             text += saved_text.decode(Path(file).read_bytes(), "replace")
     relative = path_origins.relative(path, project.folder)
     forms = (relative, path, f"~{path.removeprefix(home)}")
-    written = (each for each in forms if re.search(rf"""[\s"'\[,]{re.escape(each)}/?[\s"':,}}]""", text))
+    written = (form for form in forms if re.search(rf"""[\s"'\[,]{re.escape(form)}/?[\s"':,}}]""", text))
     return next(written, relative if is_in(path, project.folder) else path)
 
 
@@ -231,7 +241,7 @@ def _with_real_folder(
 ) -> DeclaredMount:
     """Note in `folders` which folder the container has for a mount. Only one folder can have a mount's name."""
     path, real = site.locate(declaration.source), _real_folder(mount, container)
-    if not os.path.lexists(real):  # its release was deleted, or the folder was renamed
+    if not os.path.lexists(real):  # Its release was deleted, or the folder was renamed.
         return declaration
     if declaration.source == COMPOSE_FOLDER:
         folders[path] = os.path.realpath(path)
@@ -245,16 +255,19 @@ def _real_folder(mount: Listed, container: Container) -> str:
     real = os.path.realpath(str(mount["Source"]))
     if real == mount["Source"] or not container.pid:
         return real
-    found = mount_table.folders_of(container.pid, mount["Destination"])
-    return real if real in found or not found else found[0]
+    mounted = mount_table.folders_of(container.pid, mount["Destination"])
+    return real if real in mounted or not mounted else mounted[0]
 
 
 def _remaining(
     known: Sequence[DeclaredMount], present: Sequence[DeclaredMount], services: set[str], site: ComposeLocation
 ) -> Iterator[DeclaredMount]:
     """Yield the known mounts that no present one has replaced, unless a deployment has dropped them with their path."""
-    places, by_name = {(each.service, each.target) for each in present}, {each.name: each for each in present}
-    for mount in (each for each in known if (each.service, each.target) not in places):
+    places = {(mount.service, mount.target) for mount in present}
+    by_name = {mount.name: mount for mount in present}
+    for mount in known:
+        if (mount.service, mount.target) in places:
+            continue
         location = site.locate(mount.source)
         if successor := by_name.get(mount.name):
             yield replace(successor, service=mount.service, target=mount.target)

@@ -25,18 +25,18 @@ class Layout:
     """The application on this machine. The names of the fields, and those within them, are a stored format."""
 
     project: ComposeProject
-    deployed_at: float = 0  # when the container that has named the project was created
-    declared: DeclaredProject  # each service with only its image and its volumes
+    deployed_at: float = 0  # When the container that has named the project was created.
+    declared: DeclaredProject  # Each service has only its image and its volumes.
     database: str = ""  # The service of the first database; empty if the stack has none.
     data: DataDirectory | None = None  # The place of that database.
     further_databases: Mapping[str, DataDirectory] = field(default_factory=dict)
     limits: MountLimits
-    users: Mapping[str, tuple[int, ...]]  # of each service
-    anonymous: tuple[str, ...] = ()  # the volumes that services without a container will get from their images
-    inputs: tuple[str, ...] = ()  # the files that Compose reads; a variable of the operator's shell may name one
+    users: Mapping[str, tuple[int, ...]]  # The user IDs of each service.
+    anonymous: tuple[str, ...] = ()  # Services without a container will get these volumes from their images.
+    inputs: tuple[str, ...] = ()  # The files that Compose reads; a variable of the operator's shell may name one.
     # By a mount's path: the folder that a running container still has, although that path now leads to another one.
     earlier_folders: Mapping[str, str] = field(default_factory=dict)
-    user: int  # the operator
+    user: int  # The operator's user, group and home.
     group: int
     home: str
     own_folder: str  # The name of haop's project folder; empty if the stack has none.

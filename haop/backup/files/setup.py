@@ -41,7 +41,7 @@ def refresh(project: Project, variables: Mapping[str, str], archive: Archive, pr
     earlier = SELECTION.read(project)
     if project.spec.hosts and not earlier and (machine := store.read().machine):
         if machine != platform.node():
-            return  # this machine has joined, and the first one has the files
+            return  # This machine has joined later, and the first one has the files.
         earlier = saved_selection(project)
     with tolerated("the mounts to back up were not examined"):
         if stack := stack_of(project):
@@ -73,8 +73,8 @@ def hand_over(old: Project, new: Project) -> None:
 def continue_from(project: Project, restored: Manifest, ended: float) -> None:
     """Let the first snapshot of a restored application notice a mount that was emptied since the restored snapshot."""
     if selection := SELECTION.read(project):
-        found = emptied.of_manifest(restored, math.ceil(ended))
-        contents = tuple(each for each in found if emptied.successor(each, selection.manifest.mounts))
+        of_snapshot = emptied.of_manifest(restored, math.ceil(ended))
+        contents = tuple(mount for mount in of_snapshot if emptied.successor(mount, selection.manifest.mounts))
         StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 
@@ -100,7 +100,7 @@ def _with_selection(status: Status, selection: Selection) -> Status:
         new_mounts=(),
         latest=None,
         selection=status.selection if not status.latest or status.latest.manifest.mounts == chosen else "",
-        contents=tuple(each for each in status.contents if emptied.successor(each, chosen)),
+        contents=tuple(contents for contents in status.contents if emptied.successor(contents, chosen)),
     )
 
 
@@ -110,15 +110,16 @@ def _resumed(status: Status, destination: str) -> Status:
         _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
 
     def moved(contents: Sequence[emptied.Contents]) -> tuple[emptied.Contents, ...]:
-        left = (replace(each, left_in=each.left_in or status.destination) for each in contents)
-        return tuple(replace(each, left_in="") if each.left_in == destination else each for each in left)
+        left = (replace(mount, left_in=mount.left_in or status.destination) for mount in contents)
+        return tuple(replace(mount, left_in="") if mount.left_in == destination else mount for mount in left)
 
     # The first snapshot in the new place must notice a mount that was emptied since the last one in the former.
     anew = Status(
         destination=destination, images=status.images, contents=moved(status.contents), emptied=moved(status.emptied)
     )
     kept = status if status.destination == destination else anew
-    if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
+    if INCOMPLETE in kept.problems:
+        # That problem was one of the former mounts. Without their digest, the next snapshot is due.
         kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")
     return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
 
@@ -143,12 +144,12 @@ def _local_folder(project: Project, archive: Archive, earlier: Selection | None)
 
 
 def _report_changes(earlier: Selection | None, selection: Selection, exclude: Sequence[str]) -> None:
-    names = [each.name for each in selection.manifest.mounts]
+    names = [mount.name for mount in selection.manifest.mounts]
     for entry in unused_entries(exclude, [*names, *selection.omitted]):
         _LOG.warning("exclude under [backup] has %s, which names no mount; there are: %s", entry, ", ".join(names))
     if not earlier:
         return
-    if added := [each.name for each in selection.manifest.mounts if not earlier.includes(each.location)]:
+    if added := [mount.name for mount in selection.manifest.mounts if not earlier.includes(mount.location)]:
         _LOG.warning(
             "the backup of the files also covers %s; to leave one out: exclude under [backup]", ", ".join(added)
         )

@@ -40,15 +40,16 @@ def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float
 
     Each cluster's snapshots are considered apart, because a restore leaves out those of a rehearsal.
     """
-    needed = {each.id for each in snapshots if each.ended >= since}
-    for cluster_id in (None, *{each.cluster_id for each in snapshots}):
-        own = [each for each in snapshots if cluster_id in {None, each.cluster_id}]
-        ends = [each.ended for each in own]
+    needed = {snapshot.id for snapshot in snapshots if snapshot.ended >= since}
+    for cluster_id in (None, *{snapshot.cluster_id for snapshot in snapshots}):  # None stands for all clusters.
+        own = [snapshot for snapshot in snapshots if cluster_id in {None, snapshot.cluster_id}]
+        ends = [snapshot.ended for snapshot in own]
         for moment in (since, *moments):
             index = bisect(ends, moment)
             if cluster_id in {None, socket.gethostname()} or 0 < index < len(own):
-                needed |= {each.id for each in own[max(0, index - 1) :][:2]}
-    return [each for each in snapshots if each.id not in needed]
+                before = max(0, index - 1)  # A restore reads the snapshot before the moment, and the next one.
+                needed |= {snapshot.id for snapshot in own[before : before + 2]}
+    return [snapshot for snapshot in snapshots if snapshot.id not in needed]
 
 
 def check(repositories: Repositories, job: Check) -> str:
