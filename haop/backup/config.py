@@ -13,6 +13,7 @@ from haop.model import authentication
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.config.sections import IMAGE
 from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar_roles import ChoosesHost, HasStandbys, ReceivesWal, StoresConfiguration, WorksInGuard
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service, Volume
 from haop.model.settings import ARCHIVE
@@ -43,14 +44,13 @@ _OFFSITE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Archive(Sidecar):
+class Archive(ReceivesWal, HasStandbys, WorksInGuard):
     """The table `[backup]` of `haop.toml`."""
 
     name: ClassVar[str] = "backup"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts", "container")
     slots: ClassVar[tuple[str, ...]] = (ARCHIVE,)  # on every node
     logs_as_node: ClassVar[bool] = True
-    has_standbys: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("backup.sh",)
 
     repository: str  # a folder of this machine, best on another disk
@@ -197,14 +197,13 @@ class Archive(Sidecar):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SecondArchive(Archive):
+class SecondArchive(Archive, ChoosesHost):
     """The backup service on `backup.second_host`, with a repository of its own.
 
     It receives the WAL and takes its backups by itself, so it needs nothing of the first one's host.
     """
 
     slots: ClassVar[tuple[str, ...]] = (f"{ARCHIVE}_2",)
-    may_have_own_host: ClassVar[bool] = True
 
 
 def archives(sidecars: Mapping[str, Sidecar]) -> dict[str, Archive]:
@@ -219,7 +218,7 @@ def archive_with_files(sidecars: Mapping[str, Sidecar]) -> Archive | None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Offsite(Sidecar):
+class Offsite(StoresConfiguration, WorksInGuard):
     """The table `[offsite]` of `haop.toml`."""
 
     name: ClassVar[str] = "offsite"

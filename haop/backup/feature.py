@@ -159,7 +159,8 @@ class BackupFeature(Feature):
                 message=f"all backups would be lost with {host}",
                 hint=f'create their folder on another host, and name that under [backup]: second_host = "{other}"',
             )
-        if (offsite := spec.sidecars.get(Offsite.name)) and not (offsite.include_configuration or spec.hosts):
+        offsite = spec.sidecars.get(Offsite.name)
+        if isinstance(offsite, Offsite) and not (offsite.include_configuration or spec.hosts):
             yield advice(
                 code="offsite-data-only",
                 node=Offsite.name,

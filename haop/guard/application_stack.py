@@ -27,6 +27,7 @@ from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.config.spec import node_image
 from haop.model.service import Request, Service, State
 from haop.model.status import NoAnswer, Unreachable
@@ -143,7 +144,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         primary = possible[0] if len(possible) == 1 else None
         complete = {primary} if primary else set()
         due = [name for name in down.stop_order(cluster, nodes) if name not in {LINK, *spec.application.sidecars}]
-        receivers = [name for name in due if name in spec.sidecars and spec.sidecars[name].wal]
+        receivers = [name for name in due if isinstance(spec.sidecars.get(name), ReceivesWal)]
         for name in (name for name in due if name not in {*nodes, *receivers}):
             cluster.runtime.stop(name)
         _tell(cluster, "stopping", "closing")

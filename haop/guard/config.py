@@ -7,7 +7,8 @@ from typing import Any, ClassVar, Self
 
 from haop.core.state import directory
 from haop.model.config.sections import GuardSpec
-from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar import SidecarContext
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.table import Table
 from haop.model.service import Service
 from haop.system.clock import TIME_SCALE
@@ -40,12 +41,11 @@ def time_scale() -> dict[str, str]:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GuardService(Sidecar):
+class GuardService(RunsGuard):
     """Docker starts it at boot, and again if it exits."""
 
     name: ClassVar[str] = "guard"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "container")
-    is_guard: ClassVar[bool] = True
     runs_on_follower: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
     logs_as_node: ClassVar[bool] = True

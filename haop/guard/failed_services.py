@@ -14,6 +14,7 @@ from haop.core.state.records import pairing, replacement
 from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError
 from haop.guard.problems import Problems, describe_error
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.system.clock import scaled
 
 _RETRY_SECONDS = 10.0
@@ -25,7 +26,7 @@ def restart_until(cluster: Cluster, until: threading.Event, problems: Problems, 
     A failed attempt is no event: the service's finding has the cause.
     """
     spec, runtime = cluster.project.spec, cluster.runtime
-    names = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard and name not in but]
+    names = [name for name, sidecar in spec.sidecars.items() if not isinstance(sidecar, RunsGuard) and name not in but]
     names += [node.name for node in spec.nodes if spec.follows]
     started: dict[str, str] = {}  # with the reason; recorded once they have kept running
     while not until.wait(scaled(_RETRY_SECONDS)):

@@ -116,7 +116,7 @@ class Guard:
         spec = self._cluster.project.spec
         if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
-        if any(sidecar.has_guard_threads for sidecar in spec.sidecars.values()):
+        if spec.has_guard_threads:
             self._supervise_features(until)
         if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(sync_slots_until, self._cluster, until), until, self._problems)

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 
 from haop.model import container_health
+from haop.model.config.sidecar_roles import ReceivesWal, RunsGuard, RunsUserCode, adopted_service_of
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
@@ -571,12 +572,13 @@ def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
 
 def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterator[Finding]:
     unmounted = {name for name, service in sidecars.items() if service.problem is Problem.NOT_MOUNTED}
+    archives = ReceivesWal.among(spec.sidecars)
     for name, service in sidecars.items():
-        if spec.sidecars[name].is_guard:  # it has findings of its own
+        if isinstance(spec.sidecars[name], RunsGuard):  # it has findings of its own
             continue
-        if name in unmounted and (wal := spec.sidecars[name].wal):
-            yield not_mounted_finding(spec, name, str(wal.parent))
-        elif name in unmounted and any(spec.sidecars[each].wal for each in unmounted):
+        if name in unmounted and name in archives:
+            yield not_mounted_finding(spec, name, str(archives[name].wal.parent))
+        elif name in unmounted and not unmounted.isdisjoint(archives):
             continue  # the offsite backup needs the same folder
         elif service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state
@@ -587,12 +589,14 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             hint: str = Hint(f"see why it stopped: {log}; start it: haop up", "up")
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
-            elif adopted_service := spec.sidecars[name].adopted_service:
+            elif adopted_service := adopted_service_of(spec.sidecars[name]):
                 start = f"in your folder, with any -f that you use: docker compose up --detach {adopted_service}"
                 hint = Hint(f"{start}; if that fails: haop adopt {adopted_service}", "adopt")
             hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
-        elif service.remark and not spec.sidecars[name].adopted_service:  # its health check is the application's own
+        elif service.remark and not adopted_service_of(
+            spec.sidecars[name]
+        ):  # its health check is the application's own
             yield Finding(
                 code="addon-unhealthy",
                 severity=Severity.WARNING,
@@ -619,7 +623,7 @@ def not_mounted_finding(spec: ClusterSpec, name: str, folder: str) -> Finding:
 
 
 def _secrets(spec: ClusterSpec) -> Iterator[Finding]:
-    for name in (name for name, sidecar in spec.sidecars.items() if sidecar.shows_passwords):
+    for name in (name for name, sidecar in RunsUserCode.among(spec.sidecars).items() if sidecar.shows_passwords):
         yield Finding(
             code="secrets-in-environment",
             severity=Severity.INFO,

@@ -13,6 +13,7 @@ from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_credentials, de
 from haop.model.config import reading
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar_roles import ChoosesHost, HasStandbys, ReadsReports
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
@@ -29,16 +30,13 @@ CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Notify(Sidecar):
+class Notify(ReadsReports, HasStandbys, ChoosesHost):
     """The table `[notify]`. On one machine it is a service only beside the guard service of a cluster."""
 
     name: ClassVar[str] = "notify"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
     needs_guard_service: ClassVar[bool] = True
-    may_have_own_host: ClassVar[bool] = True
-    has_standbys: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False
-    scrapes: ClassVar[bool] = True
     runs_on_follower: ClassVar[bool] = True
     keeps_data: ClassVar[bool] = True
     logs_as_node: ClassVar[bool] = True

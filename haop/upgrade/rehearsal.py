@@ -278,7 +278,7 @@ def _require_same_contents(conversion: Conversion, offer: Offer) -> None:
 
 def _left_behind(conversion: Conversion) -> Iterator[str]:
     spec = conversion.old.project.spec
-    own = {*(node.slot for node in spec.nodes), *(slot for each in spec.sidecars.values() for slot in each.slots)}
+    own = {*(node.slot for node in spec.nodes), *spec.sidecar_slots}
     for slot in (slot for slot in conversion.source.slots if slot not in own):
         yield f"the replication slot {slot} is not carried over: its reader must begin again"
     if isinstance(conversion.old.engine, Upgradable) and conversion.source.unlogged:

@@ -8,11 +8,12 @@ import pytest
 
 from haop.core.operations import logs
 from haop.core.project import guard_exit
+from haop.model.config.sidecar_roles import RunsGuard
 
 
 @pytest.mark.parametrize(("at", "listed"), [(99, True), (101, False), (106, True)])
 def test_only_the_announced_exit_of_the_guard_is_left_out(tmp_path, monkeypatch, at, listed):
-    spec = SimpleNamespace(sidecars={"guard": SimpleNamespace(is_guard=True)})
+    spec = SimpleNamespace(sidecars={"guard": RunsGuard()})
     project = SimpleNamespace(records=tmp_path, spec=spec, events=lambda _: ())
     exits = [SimpleNamespace(at=datetime.fromtimestamp(at, UTC), service=name, how="") for name in ("db1", "guard")]
     runtime = SimpleNamespace(unexpected_exits=lambda: exits)

@@ -25,7 +25,8 @@ from haop.model.config.endpoint import (
 )
 from haop.model.config.hosts import PROXY, REST_PORT_OFFSET, TUNNEL_PORT_OFFSET
 from haop.model.config.sections import max_connections
-from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar import SidecarContext
+from haop.model.config.sidecar_roles import InNewCluster, MadeFromEndpoint, RoutesClients, RunsOnEachHost
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.model.hint import Hint
@@ -42,13 +43,12 @@ __all__ = ["WAIT_SECONDS", "address", "is_published"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PrimaryEndpoint(Sidecar):
+class PrimaryEndpoint(RoutesClients, MadeFromEndpoint, InNewCluster):
     """Routes connections to the primary."""
 
     name: ClassVar[str] = TABLE
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local")
     logs_as_node: ClassVar[bool] = True
-    fits_version: ClassVar[bool] = True
     runs_on_follower: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("endpoint/endpoint.sh", "endpoint/follow.lua")
     leads_to: ClassVar[str] = "primary"
@@ -153,13 +153,12 @@ class ReplicaEndpoint(PrimaryEndpoint):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HostEndpoint(PrimaryEndpoint):
+class HostEndpoint(PrimaryEndpoint, RunsOnEachHost):
     """Routes connections to the primary and to a standby, on one of several hosts."""
 
     name: ClassVar[str] = PROXY.rstrip("-")
     table: ClassVar[str] = TABLE
     runtimes: ClassVar[tuple[str, ...]] = ("hosts",)
-    per_host: ClassVar[bool] = True
 
     host: str | None = None
 
@@ -190,8 +189,7 @@ SIDECARS = (PrimaryEndpoint, ReplicaEndpoint, HostEndpoint)
 
 def to_primary(spec: ClusterSpec) -> list[str]:
     """Return the names of the endpoint sidecars that lead to the primary."""
-    endpoints = {name: each for name, each in spec.sidecars.items() if isinstance(each, PrimaryEndpoint)}
-    return [name for name, each in endpoints.items() if each.leads_to == "primary"]
+    return [name for name, endpoint in PrimaryEndpoint.among(spec.sidecars).items() if endpoint.leads_to == "primary"]
 
 
 def settings_checksum(spec: ClusterSpec) -> str:

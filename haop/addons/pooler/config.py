@@ -8,6 +8,7 @@ from typing import ClassVar, Self
 
 from haop.model.authentication import POOLER, admin_credentials, derived_password
 from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar_roles import RoutesClients, RunsOnEachHost
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
 from haop.system.files import built_image_tag, shipped, template_sources
@@ -22,15 +23,13 @@ _USER = "6432"  # the user of compose/pgbouncer/Dockerfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pooler(Sidecar):
+class Pooler(RoutesClients, RunsOnEachHost):
     """The table `[pooler]` of `haop.toml`."""
 
     name: ClassVar[str] = "pooler"
     logs_as_node: ClassVar[bool] = True
     leads_to: ClassVar[str] = "primary"
-    fits_version: ClassVar[bool] = True
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
-    per_host: ClassVar[bool] = True
     templates: ClassVar[tuple[str, ...]] = ("pooler.sh",)
 
     port: int = PORT

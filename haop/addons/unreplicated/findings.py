@@ -127,7 +127,7 @@ def _jobs(found: Survey) -> Iterator[Finding]:
 
 def _slots(spec: ClusterSpec, primary: Own, standby: Own, slots: Sequence[str]) -> Iterator[Finding]:
     managed = {node.slot for node in spec.nodes} | {slot_of(name) for name in spec.hosts.followers}
-    managed |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}
+    managed |= {*spec.sidecar_slots}
     if names := [name for name in slots if name not in managed and name not in standby.slots]:
         yield Finding(
             code="slot-not-on-standby",

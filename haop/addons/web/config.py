@@ -15,7 +15,8 @@ from haop.errors import BadConfiguration
 from haop.model.config.drills import PagesSpec
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sections import FOLDER, IMAGE
-from haop.model.config.sidecar import Sidecar, SidecarContext
+from haop.model.config.sidecar import SidecarContext
+from haop.model.config.sidecar_roles import InNewCluster, RunsUserCode
 from haop.model.config.table import SpecError, Table
 from haop.model.service import HealthCheck, Service, Volume
 from haop.system.files import built_image_tag, shipped
@@ -38,7 +39,7 @@ class Passwords(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Web(Sidecar):
+class Web(RunsUserCode):
     """The table `[web]` of `haop.toml`; without image and build it is haop's demo."""
 
     name: ClassVar[str] = "web"
@@ -180,7 +181,7 @@ def _urls(context: SidecarContext) -> Mapping[str, tuple[str, str, str, str]]:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Redis(Sidecar):
+class Redis(InNewCluster):
     """The table `[redis]` of `haop.toml`."""
 
     name: ClassVar[str] = "redis"

@@ -16,6 +16,7 @@ from haop.core.operations.status import Assessment
 from haop.core.state.records.pairing import Contact, Stage
 from haop.model.application_report import FilesReport
 from haop.model.config.sidecar import LINK
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, short_image
@@ -195,7 +196,7 @@ def _shown(spec: ClusterSpec, assessment: Assessment) -> Iterable[Finding]:
     running = {name for name, service in assessment.sidecars.items() if service.state is State.RUNNING}
     if running & spec.application.sidecars or any(assessment.status.reachable):  # the start has failed, or goes on
         return findings
-    needed = {LINK, *(name for name, sidecar in spec.sidecars.items() if sidecar.is_guard)}
+    needed = {LINK, *RunsGuard.among(spec.sidecars)}
     return [each for each in findings if each.code not in _OF_A_STOP or each.node in needed]
 
 

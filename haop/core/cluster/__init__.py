@@ -20,6 +20,7 @@ from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
 from haop.model.config.sections import HEARTBEAT, max_connections
 from haop.model.config.sidecar import SidecarContext
+from haop.model.config.sidecar_roles import ReadsReports
 from haop.model.config.spec import node_image
 from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
@@ -201,9 +202,7 @@ class Cluster:
     def is_monitored(self) -> bool:
         """Whether metrics, notifications or a heartbeat are configured."""
         spec, heartbeat = self.project.spec, self.secrets.values.get(HEARTBEAT)
-        return bool(
-            spec.guard.metrics or spec.notify or heartbeat or any(each.scrapes for each in spec.sidecars.values())
-        )
+        return bool(spec.guard.metrics or spec.notify or heartbeat or ReadsReports.among(spec.sidecars))
 
     def require_node(self, name: str) -> str:
         """Return the name, if there is a node with that name.

@@ -14,6 +14,7 @@ from haop.core.state.records.failover import PAUSE_DOWN, PAUSE_REPLACING
 from haop.core.state.records.pairing import Stage
 from haop.errors import Refused
 from haop.model import external_files
+from haop.model.config.sidecar_roles import ReceivesWal, RunsGuard
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
@@ -90,7 +91,7 @@ def deletion_question(project: Project) -> str:
     if container := project.spec.container:
         return f"Delete haop's own containers and volumes? The backups stay, and {container} is not touched."
     exception = f", except the adopted volume {kept}" if kept else ""
-    if backups := [str(each.wal.parent) for each in project.spec.sidecars.values() if each.wal]:
+    if backups := [str(archive.wal.parent) for archive in ReceivesWal.among(project.spec.sidecars).values()]:
         exception += f"{' and' if exception else ', except'} the backups in {backups[0]}"
     return f"Delete all data of cluster '{project.spec.name}'{exception}?"
 
@@ -98,7 +99,7 @@ def deletion_question(project: Project) -> str:
 def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = ()) -> list[str]:
     """Return the running services but the guard, in the order in which they stop."""
     spec, runtime = cluster.project.spec, cluster.runtime
-    sidecars = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard][::-1]
+    sidecars = [name for name, sidecar in spec.sidecars.items() if not isinstance(sidecar, RunsGuard)][::-1]
     running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
     on_disk = {name: cluster.engine.role_on_disk(name) for name in nodes if name in running}
     by_role = sorted(on_disk, key=lambda name: on_disk[name] is not Role.PRIMARY)

@@ -37,6 +37,7 @@ from haop.model.config.endpoint import PORT, ProxySpec
 from haop.model.config.hosts import LOCAL_DOCKER, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
 from haop.model.config.sections import NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar
+from haop.model.config.sidecar_roles import InNewCluster
 from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
@@ -332,7 +333,7 @@ def _sidecars(runtime: str, endpoint: ProxySpec | None) -> dict[str, Sidecar]:
     sidecars = (
         kind.default_for_new_cluster(lambda port: free_ports(1, port), endpoint)
         for kind in sidecar_kinds()
-        if runtime in kind.runtimes
+        if issubclass(kind, InNewCluster) and runtime in kind.runtimes
     )
     return {sidecar.name: sidecar for sidecar in sidecars if sidecar}
 

@@ -10,6 +10,7 @@ from haop.core.cluster import Cluster
 from haop.core.project import Event, Project, audit, guard_exit
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.config.hosts import TUNNEL, WATCHER
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import did_you_mean
 from haop.model.service import LogLine
@@ -135,7 +136,7 @@ def _exit_events(project: Project) -> list[Event]:
         exits = runtime.unexpected_exits()
     except HaopError:  # without Docker or .env, the audit trail is still readable
         return []
-    guards = {name for name, sidecar in project.spec.sidecars.items() if sidecar.is_guard}
+    guards = {*RunsGuard.among(project.spec.sidecars)}
     return [
         Event(at=e.at, actor="docker", action="container", node=e.service, outcome="exited", detail=e.how)
         for e in exits

@@ -10,6 +10,7 @@ from haop.core.project import toml_text
 from haop.errors import Refused
 from haop.features import sidecar_kinds
 from haop.model.config import reading
+from haop.model.config.sidecar_roles import adopted_service_of
 from haop.model.config.spec import ClusterSpec
 
 
@@ -43,7 +44,7 @@ def has_files(folder: Path) -> bool:
 
 def with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
     """Return a `haop.toml` with free ports in place of those that are in use here, or `reserved`."""
-    sidecars = [each for each in spec.sidecars.values() if each.port and not each.adopted_service]
+    sidecars = [sidecar for sidecar in spec.sidecars.values() if sidecar.port and not adopted_service_of(sidecar)]
     wanted = [*(node.port for node in spec.managed_nodes), *(each.port for each in sidecars)]
     chosen: dict[int, int] = {}
     for port in wanted:

@@ -14,6 +14,7 @@ from haop.core.engines import blindness
 from haop.core.operations import desired_configuration, up_steps
 from haop.core.project import unfinished
 from haop.errors import HaopError, NoPrimary, Refused
+from haop.model.config.sidecar_roles import RoutesClients
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
@@ -137,7 +138,8 @@ def causes(cluster: Cluster) -> list[str]:
 
 def stopped_routes(cluster: Cluster) -> list[str]:
     """Return "NAME is stopped" for each endpoint or pooler to the primary that is stopped or missing."""
-    names = (name for name, each in cluster.project.spec.sidecars.items() if each.leads_to == "primary")
+    routers = RoutesClients.among(cluster.project.spec.sidecars)
+    names = (name for name, router in routers.items() if router.leads_to == "primary")
     return [
         f"{name} is stopped" for name in names if cluster.runtime.state(name).state in {State.STOPPED, State.ABSENT}
     ]

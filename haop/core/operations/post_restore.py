@@ -14,6 +14,7 @@ from haop.core.operations.sidecar_restart import restart_sidecars
 from haop.core.state.records import replacement
 from haop.core.state.records.replacement import Failure, Replacement, Task
 from haop.errors import HaopError
+from haop.model.config.sidecar_roles import RoutesClients
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
 from haop.model.hint import Hint, commands_of
@@ -128,8 +129,7 @@ def _run_task(cluster: Cluster, task: Task, record: Replacement, progress: Progr
 
 def _may_run_other_version(cluster: Cluster, name: str) -> bool:
     """Return whether the named sidecar may still run the script of another PostgreSQL version."""
-    sidecar = cluster.project.spec.sidecars.get(name)
-    return bool(sidecar and sidecar.fits_version)
+    return isinstance(cluster.project.spec.sidecars.get(name), RoutesClients)
 
 
 def _failed(record: Replacement, task: Task, error: HaopError | OSError) -> Replacement:

@@ -11,6 +11,7 @@ from haop.core.operations import images
 from haop.core.project import claims
 from haop.core.project.audit import audited
 from haop.errors import DeadlineExceeded, HaopError
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.system.progress import Progress
@@ -59,7 +60,8 @@ def _await_service(cluster: Cluster, names: Sequence[str]) -> None:
         sender = observed.sender(ARCHIVE)
         return not observed.primary or (sender is not None and sender.state == "streaming")
 
-    if any(each.zero_loss for name, each in cluster.project.spec.sidecars.items() if name in names):
+    archives = ReceivesWal.among(cluster.project.spec.sidecars)
+    if any(archive.zero_loss for name, archive in archives.items() if name in names):
         with suppress(DeadlineExceeded):
             wait_until(is_archiving, deadline=_STREAMING_SECONDS, pause=0.2, waiting_for="the archive")
     for feature in features(cluster.deployment):

@@ -19,6 +19,7 @@ from haop.core.state.records import replacement
 from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.core.state.records.replacement import Replacement, Task
 from haop.errors import HaopError, NodeEnded, PrimaryChanged, Refused
+from haop.model.config.sidecar_roles import RoutesClients, RunsGuard
 from haop.model.finding import Finding, Severity
 from haop.model.health import health, missing_files
 from haop.model.hint import Hint
@@ -363,9 +364,11 @@ def _complete_restore(cluster: Cluster) -> None:
 def _restart_without_consent(cluster: Cluster, outdated: Sequence[str], progress: Progress) -> list[str]:
     """Restart the outdated sidecars that need no consent, and return the services that are still outdated."""
     specs, renews_routes = cluster.project.spec.sidecars, _renews_routes(cluster)
-    outdated = [name for name in outdated if not (name in specs and specs[name].is_guard)]  # its feature has done it
+    outdated = [name for name in outdated if not isinstance(specs.get(name), RunsGuard)]  # Its feature has done it.
     needs_no_consent = {
-        name for name, each in specs.items() if not each.serves_clients or (renews_routes and each.fits_version)
+        name
+        for name, sidecar in specs.items()
+        if not sidecar.serves_clients or (renews_routes and isinstance(sidecar, RoutesClients))
     }
     if unasked := [name for name in outdated if name in needs_no_consent]:
         restart_sidecars(cluster, unasked, progress)

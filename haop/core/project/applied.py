@@ -28,6 +28,7 @@ from haop.core.state.records.configuration import (
     STAGED_ENV,
     TLS_FOLDER,
 )
+from haop.model.config.sidecar_roles import StoresConfiguration
 from haop.system import package, state_file
 from haop.system.files import sync_folder
 from haop.system.tolerance import tolerated
@@ -133,7 +134,7 @@ def files_for_guard(files: Files) -> Files:
 
 def secret_for(project: Project, service: str) -> bytes | None:
     """Return the staged files that a new machine would need, packed; None unless the service is to have them."""
-    sidecar = project.spec.sidecars.get(service)
+    sidecar = StoresConfiguration.among(project.spec.sidecars).get(service)
     if not (sidecar and sidecar.include_configuration and (files := read_staged(project))):
         return None
     return encode({name: content for name, content in files.items() if is_portable(Path(name))})

@@ -19,6 +19,7 @@ from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.migration.readers import layouts
 from haop.model.config import reading
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 
@@ -235,7 +236,7 @@ def _parse_toml(path: Path, text: str) -> Mapping[str, Any]:
 
 
 def _build_spec(path: Path, document: Mapping[str, Any], cluster_placement: Placement) -> ClusterSpec:
-    kinds = [kind for kind in sidecar_kinds() if not (kind.is_guard and cluster_placement.no_service)]
+    kinds = [kind for kind in sidecar_kinds() if not (issubclass(kind, RunsGuard) and cluster_placement.no_service)]
     try:
         return ClusterSpec.from_toml(document, kinds)
     except SpecError as error:

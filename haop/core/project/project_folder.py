@@ -17,6 +17,7 @@ from haop.core.state.record import DOT_HAOP, Damaged
 from haop.core.state.records.configuration import PROJECT_FOLDER, ProjectFolder
 from haop.core.state.records.runtimes import NODE_FOLDERS, PROCESS_FOLDER
 from haop.errors import BadConfiguration
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.system import pids
 
 
@@ -135,7 +136,7 @@ def _shareable_resources(project: Project) -> Iterator[Path | str | int]:
     if project.spec.hosts:
         yield f"over hosts: {project.spec.name}"  # with other hosts too: a copy's records have the former ones
     yield from project.spec.application.volumes.values()
-    yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
+    yield from (Path(archive.wal).resolve() for archive in ReceivesWal.among(project.spec.sidecars).values())
     yield from ((NODE_FOLDERS.path(project) / node.name / "data").resolve() for node in project.spec.nodes)
     for path in PROCESS_FOLDER.path(project).glob("*.json"):
         with suppress(FileNotFoundError, KeyError, ValueError):

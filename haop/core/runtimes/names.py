@@ -2,6 +2,7 @@
 
 from haop import features
 from haop.model.config.hosts import TUNNEL, VOTER, WATCHER
+from haop.model.config.sidecar_roles import HasStandbys, RunsOnEachHost
 from haop.model.config.spec import ClusterSpec
 
 
@@ -18,6 +19,6 @@ def is_node(spec: ClusterSpec, name: str) -> bool:
     service = service_of(name)
     if any(node.name == service for node in spec.nodes):
         return True
-    spread = (f"{kind.name}-" for kind in features.sidecar_kinds() if kind.per_host or kind.has_standbys)
+    spread = (f"{kind.name}-" for kind in features.sidecar_kinds() if issubclass(kind, RunsOnEachHost | HasStandbys))
     belongs_to_host = bool(spec.hosts) and service.startswith((VOTER, WATCHER, TUNNEL, *spread))
     return not belongs_to_host and service not in features.sidecar_names()

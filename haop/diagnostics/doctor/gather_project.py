@@ -23,6 +23,7 @@ from haop.diagnostics.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model import saved_text
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.finding import Gap
 from haop.system import privileges
 from haop.system.programs import run
@@ -101,7 +102,8 @@ def _inside(project: Project) -> Iterator[str]:
     elif spec.guard.enabled and spec.deployment.has_guard and not spec.guard_is_service:
         yield f"what the guard needs to start again, as at boot, because it is no service ({CONFIG})"
     places = [(f"the data of {name}", volume) for name, volume in spec.application.volumes.items()]
-    places += [("the backups", str(each.wal.parent)) for each in spec.sidecars.values() if each.wal and not spec.hosts]
+    if not spec.hosts:
+        places += [("the backups", str(archive.wal.parent)) for archive in ReceivesWal.among(spec.sidecars).values()]
     for what, path in places:
         if path.startswith("/") and Path(path).resolve().is_relative_to(project.root):
             yield f"{what} ({path})"

@@ -11,6 +11,7 @@ from haop.model.config import endpoint as endpoint_config
 from haop.model.config import limits
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sidecar import Sidecar
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.config.table import SpecError, Table
 
 _NAME = re.compile(r"[a-z][a-z0-9-]{0,30}")
@@ -341,7 +342,7 @@ def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: It
             raise SpecError(f"{sidecar.name}.host", 'only with runtime = "hosts"; remove it')
         if sidecar.host and sidecar.host not in hosts:
             raise SpecError(f"{sidecar.name}.host", f"there is no host '{sidecar.host}'; hosts: {', '.join(hosts)}")
-        if hosts_spec and sidecar.zero_loss:
+        if hosts_spec and isinstance(sidecar, ReceivesWal) and sidecar.zero_loss:
             problem = f"{limits.ZERO_LOSS.reason}; {limits.ZERO_LOSS.instead}"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
         if hosts_spec and sidecar.name in taken and sidecar.table != endpoint_config.TABLE:

@@ -51,6 +51,18 @@ from haop.model.config.sections import (
     parse_parameters,
 )
 from haop.model.config.sidecar import LINK, Sidecar
+from haop.model.config.sidecar_roles import (
+    ChoosesHost,
+    HasStandbys,
+    MadeFromEndpoint,
+    ReadsReports,
+    ReceivesWal,
+    RunsGuard,
+    RunsOnEachHost,
+    UsesSlots,
+    WorksInGuard,
+    adopted_service_of,
+)
 from haop.model.config.sizing import parse_sizing
 from haop.model.config.table import SpecError, Table
 from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
@@ -201,9 +213,9 @@ class ClusterSpec:
         A node names its host, sidecars share one, other services have it in their name.
         """
         hosts = {node.name: node.host for node in self.nodes}
-        if self.hosts and (found := self.sidecars.get(service)):
-            if found.per_host or (found.may_have_own_host and found.host):
-                return str(found.host)
+        if self.hosts and (sidecar := self.sidecars.get(service)):
+            if isinstance(sidecar, RunsOnEachHost | ChoosesHost) and sidecar.host:
+                return sidecar.host
             return _shared_host(self.sidecars.values(), self.hosts)
         prefix = next((each for each in (VOTER, WATCHER, PROXY, TUNNEL) if service.startswith(each)), "")
         return hosts.get(service) or service.removeprefix(prefix)
@@ -218,7 +230,7 @@ class ClusterSpec:
     @property
     def watched_hosts(self) -> tuple[str, ...]:
         """The hosts with a watcher: those of the nodes; of all sidecars, too, if one of them reads the reports."""
-        reported = self.sidecars if any(sidecar.scrapes for sidecar in self.sidecars.values()) else ()
+        reported = self.sidecars if ReadsReports.among(self.sidecars) else ()
         watched = (*(node.name for node in self.nodes), *reported) if self.hosts and self.hosts.watch else ()
         return tuple(dict.fromkeys(map(self.host_of, watched)))
 
@@ -243,7 +255,17 @@ class ClusterSpec:
 
     @property
     def has_archive(self) -> bool:
-        return any(sidecar.wal for sidecar in self.sidecars.values())
+        return bool(ReceivesWal.among(self.sidecars))
+
+    @property
+    def sidecar_slots(self) -> tuple[str, ...]:
+        """The replication slots that the sidecars need on every node."""
+        return tuple(slot for sidecar in UsesSlots.among(self.sidecars).values() for slot in sidecar.slots)
+
+    @property
+    def has_guard_threads(self) -> bool:
+        """Whether a feature works in the guard."""
+        return any(sidecar.has_guard_threads for sidecar in WorksInGuard.among(self.sidecars).values())
 
     @property
     def advances_archive_slot(self) -> bool:
@@ -253,7 +275,7 @@ class ClusterSpec:
     @property
     def zero_loss(self) -> bool:
         """Whether commits wait for the archive."""
-        return any(sidecar.zero_loss for sidecar in self.sidecars.values())
+        return any(archive.zero_loss for archive in ReceivesWal.among(self.sidecars).values())
 
     @property
     def synchronous(self) -> bool:
@@ -263,7 +285,7 @@ class ClusterSpec:
     @property
     def guard_is_service(self) -> bool:
         """Whether the guard is a service of the stack: `haop.toml` asks for it, and this machine allows it."""
-        return any(sidecar.is_guard for sidecar in self.sidecars.values())
+        return bool(RunsGuard.among(self.sidecars))
 
     @property
     def deployment(self) -> Deployment:
@@ -276,7 +298,7 @@ class ClusterSpec:
             volumes={node.name: node.volume for node in self.nodes if node.volume},
             service=endpoint.service,
             stops_nodes=endpoint.stop_with_stack,
-            sidecars=frozenset(name for name, sidecar in self.sidecars.items() if sidecar.adopted_service),
+            sidecars=frozenset(name for name, sidecar in self.sidecars.items() if adopted_service_of(sidecar)),
             hosts_endpoint=self._hosts_endpoint,
             endpoint_volume=endpoint_volume_of(self.name),
         )
@@ -289,7 +311,7 @@ class ClusterSpec:
     @property
     def own_sidecars(self) -> tuple[str, ...]:
         """The sidecars that haop's own stack runs."""
-        return tuple(name for name, sidecar in self.sidecars.items() if not sidecar.adopted_service)
+        return tuple(name for name, sidecar in self.sidecars.items() if not adopted_service_of(sidecar))
 
     @property
     def all_sidecars(self) -> Mapping[str, Sidecar]:
@@ -399,7 +421,7 @@ class ClusterSpec:
         _check_notifier(spec)
         _check_names(spec, document)
         _check_adoption(spec)
-        check_limits(spec.parameters, nodes=len(spec.nodes), archives=sum(len(one.slots) for one in sidecars.values()))
+        check_limits(spec.parameters, nodes=len(spec.nodes), archives=len(spec.sidecar_slots))
         if spec.zero_loss:
             check_zero_loss(spec.parameters, salvages=spec.guard.salvage)
         for table in (cluster, database, postgres, drills, *([] if kinds is None else [top])):
@@ -467,12 +489,12 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
     for kind in kinds:
         table = kind.table or kind.name
         given = table in top.values
-        if kind.needs_guard_service and not hosts_spec:
-            if runtime not in kind.runtimes or not any(each.is_guard for each in found.values()):
+        if issubclass(kind, ReadsReports) and kind.needs_guard_service and not hosts_spec:
+            if runtime not in kind.runtimes or not RunsGuard.among(found):
                 continue
             notifies(top, has_keys=False)
-        parsed = None
-        if hosts_spec and table == ENDPOINT:
+        parsed: Sidecar | None = None
+        if hosts_spec and issubclass(kind, MadeFromEndpoint):
             parsed = kind.from_hosts_endpoint(hosts_spec.endpoint) if hosts_spec.endpoint else None
         elif runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
@@ -483,11 +505,11 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
                 else ""
             )
             raise SpecError(table, f'only with runtime = "{kind.runtimes[0]}", not {runtime!r}{why}')
-        if parsed and hosts_spec and kind.per_host:
+        if hosts_spec and isinstance(parsed, RunsOnEachHost):
             found |= {f"{kind.name}-{host.name}": parsed.on(host.name) for host in hosts_spec.machines}
         elif parsed:
             found[kind.name] = parsed
-            if hosts_spec:
+            if hosts_spec and isinstance(parsed, HasStandbys):
                 own = parsed.host or _shared_host(found.values(), hosts_spec)
                 found |= parsed.standbys([host.name for host in hosts_spec.machines if host.name != own])
     return found
@@ -495,7 +517,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
 
 def _shared_host(sidecars: Iterable[Sidecar], hosts_spec: HostsSpec) -> str:
     """Return the host of the sidecars that run together."""
-    wanted = (each.host for each in sidecars if not (each.per_host or each.may_have_own_host))
+    wanted = (sidecar.host for sidecar in sidecars if not isinstance(sidecar, RunsOnEachHost | ChoosesHost))
     return next(filter(None, wanted), hosts_spec.machines[0].name)
 
 
@@ -545,7 +567,7 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
         return
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}
     for name, sidecar in spec.sidecars.items():
-        if sidecar.adopted_service and sidecar.port in {node.port for node in spec.nodes}:
+        if adopted_service_of(sidecar) and sidecar.port in {node.port for node in spec.nodes}:
             continue  # the key only describes the service, and the node gets a spare port
         if sidecar.port in taken:
             key = f"{sidecar.table or name}.{sidecar.port_key}"

@@ -53,7 +53,8 @@ class OffsiteDrillFeature(Feature):
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
         """Return the thread with the schedule."""
-        if not ((offsite := cluster.project.spec.sidecars.get(Offsite.name)) and offsite.has_guard_threads):
+        offsite = cluster.project.spec.sidecars.get(Offsite.name)
+        if not (isinstance(offsite, Offsite) and offsite.has_guard_threads):
             return {}
         from haop.restore.drill import schedule
 

@@ -249,7 +249,7 @@ class _Steps:
 
     def _compare_configuration(self, reader: SandboxStore, found: StoredProject) -> None:
         project = self._project
-        if not project.spec.sidecars[Offsite.name].include_configuration or project.spec.hosts:
+        if not Offsite.among(project.spec.sidecars)[Offsite.name].include_configuration or project.spec.hosts:
             self.report.lacks += (f"{CONFIG}, {ENV} and the certificates, which the store does not get",)
             return
         deadline = time.monotonic() + store.ROUND_SECONDS  # `haop up` may just have applied an edit

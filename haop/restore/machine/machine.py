@@ -10,6 +10,7 @@ from haop.core.operations import sizing
 from haop.core.operations.other_machine import parse_spec, with_free_ports
 from haop.core.project import toml_text
 from haop.model.config.endpoint import LOOPBACK
+from haop.model.config.sidecar_roles import RunsUserCode
 from haop.model.config.sizing import settings_for_machine
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_size
@@ -36,7 +37,7 @@ def adapted(config: str, root: Path) -> tuple[str, list[str]]:
 def _unusable_tables(spec: ClusterSpec, root: Path) -> Iterator[tuple[str, str]]:
     if spec.has_link:
         yield FOLLOW, "a second machine has to follow this one anew"
-    for sidecar in spec.sidecars.values():
+    for sidecar in RunsUserCode.among(spec.sidecars).values():
         if missing := [path for path in sidecar.folders.values() if not _exists(root / path)]:
             yield sidecar.table or sidecar.name, f"there is no folder {missing[0]}"
 

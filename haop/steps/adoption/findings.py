@@ -15,6 +15,7 @@ from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.project import Project, unfinished
 from haop.guard import application_stack, process
+from haop.model.config.sidecar_roles import adopted_service_of
 from haop.model.finding import Finding, Severity, advice
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
@@ -159,7 +160,7 @@ def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Fin
 
 def _outdated_clients(cluster: Cluster) -> Iterator[Finding]:
     if clients_version(cluster) < cluster.project.spec.postgres:
-        service = cluster.project.spec.sidecars[PrimaryEndpoint.name].adopted_service
+        service = adopted_service_of(cluster.project.spec.sidecars[PrimaryEndpoint.name])
         yield Finding(
             code="clients-outdated",
             severity=Severity.WARNING,

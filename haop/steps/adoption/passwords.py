@@ -23,6 +23,7 @@ from haop.core.state.record import Record
 from haop.core.state.records import replacement
 from haop.core.state.records.passwords import HELD_PASSWORDS
 from haop.errors import HaopError
+from haop.model.config.sidecar_roles import adopted_service_of
 from haop.model.settings import SUPERUSER
 from haop.steps.adoption.container import connect_client
 from haop.steps.adoption.records import AGREED_PASSWORDS, RESTORED_VERIFIERS
@@ -50,7 +51,8 @@ def application_passwords(cluster: Cluster) -> list[str]:
             ]
     # A weak password may be such a word, too, as in DB_TYPE=postgres. It could then never be changed.
     spec = cluster.project.spec
-    words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].adopted_service}
+    service = adopted_service_of(spec.sidecars[PrimaryEndpoint.name])
+    words = {SUPERUSER, "postgresql", spec.owner, spec.database, service}
     own = ((name, value) for name, value in variables if value and not name.startswith("HAOP_"))
     return [
         *dict.fromkeys(

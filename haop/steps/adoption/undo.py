@@ -273,7 +273,7 @@ def _others_may_be_primary(cluster: Cluster) -> bool:
 
 def _move_back(cluster: Cluster, record: AdoptionRecord, docker: OldContainerClient) -> None:
     spec = cluster.project.spec
-    slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
+    slots = [*(node.slot for node in spec.nodes), *spec.sidecar_slots]
     settings = {**spec.parameters, "listen_addresses": "*"}
     if record.override:
         settings["port"] = str(override_text.port(record.override.text))

@@ -11,6 +11,7 @@ from haop.guard.config import image
 from haop.model.authentication import admin_credentials
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.sidecar import SidecarContext
+from haop.model.config.sidecar_roles import UsesSlots, WorksInGuard
 from haop.model.service import Service
 from haop.model.settings import FOLLOWER
 from haop.steps.file_sync import sync_status
@@ -21,7 +22,7 @@ SETTINGS = "link.json"  # among its secrets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Link(LinkSettings):
+class Link(LinkSettings, UsesSlots, WorksInGuard):
     """The sidecar that opens one TLS port, for the other machine alone."""
 
     serves_clients: ClassVar[bool] = False

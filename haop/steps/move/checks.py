@@ -71,7 +71,7 @@ def uncopied_slots(old: Cluster) -> Sequence[str]:
     """Return the replication slots that haop did not create, which the new cluster will not have."""
     spec, observed = old.project.spec, old.engine.observe()
     known = {node.slot for node in spec.nodes} | {*map(slot_of, spec.hosts.followers)}
-    known |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}
+    known |= {*spec.sidecar_slots}
     return [slot.name for slot in observed.primary.server.slots if slot.name not in known] if observed.primary else []
 
 

@@ -17,6 +17,7 @@ from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
 from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
+from haop.model.config.sidecar_roles import adopted_service_of
 from haop.model.config.spec import ClusterSpec, node_image, platform_of
 from haop.model.service import Kind, Service, State
 from haop.monitoring.config import notifiers, service_name
@@ -164,7 +165,9 @@ def stop_sidecars(cluster: Cluster) -> None:
     spec = cluster.project.spec
     network.remove(cluster)
     sidecars = [
-        name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.adopted_service
+        name
+        for name, sidecar in spec.sidecars.items()
+        if sidecar.name not in _STAYING and not adopted_service_of(sidecar)
     ]
     for name in (*reversed(sidecars), *(f"{TUNNEL}{host}" for host in spec.tunnel_hosts)):
         # A broken host must not keep the other cluster from starting.

@@ -10,6 +10,7 @@ from haop.core.engines.nodes import Nodes
 from haop.core.project import Project, Secrets
 from haop.errors import DeadlineExceeded
 from haop.model.config.container import NODE
+from haop.model.config.sidecar_roles import RunsGuard, StoresConfiguration
 from haop.model.finding import Finding, Severity, advice, not_examined
 from haop.model.hint import Hint, only_up
 from haop.model.server import Role
@@ -71,7 +72,8 @@ class ObservingEngine(Nodes):
     def check(self, services: Mapping[str, Service]) -> None:
         """Record the container's definition, if it goes to the offsite store, or leads to the files to back up."""
         sidecars = self.spec.sidecars
-        if archive_with_files(sidecars) or any(each.include_configuration for each in sidecars.values()):
+        stores = StoresConfiguration.among(sidecars).values()
+        if archive_with_files(sidecars) or any(store.include_configuration for store in stores):
             definition.record(self.runtime)
 
     def converge(
@@ -88,7 +90,7 @@ class ObservingEngine(Nodes):
         if SWAP.exists(self.project):
             with progress.step("end the interrupted restore"):
                 swap.resume(self.runtime)
-        names = [name for name in services if not self.spec.sidecars[name].is_guard]  # its feature starts the guard
+        names = [name for name in services if not isinstance(self.spec.sidecars[name], RunsGuard)]
         if started := [name for name in names if self.runtime.state(name).state is not State.RUNNING]:
             with progress.step(f"start {', '.join(started)}"):
                 for name in started:

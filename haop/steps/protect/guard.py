@@ -43,7 +43,7 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
         "trends": watch.sample_trends,
     }
-    if any(sidecar.has_guard_threads for sidecar in cluster.project.spec.sidecars.values()):
+    if cluster.project.spec.has_guard_threads:
         for feature in features(cluster.deployment):
             threads |= {name: partial(work, cluster, until) for name, work in feature.guard_threads(cluster).items()}
     if cluster.is_monitored:

@@ -18,6 +18,7 @@ from haop.core.runtimes.compose import bundle, logs, scripts
 from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
+from haop.model.config.sidecar_roles import ReceivesWal, RunsGuard
 from haop.model.config.spec import node_image
 from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
@@ -48,7 +49,7 @@ class ContainerRuntime(ComposeRuntime):
     @property
     def _network_names(self) -> Sequence[str]:
         """The stack's network if a service uses it; the guard and the backup service are in that of the machine."""
-        is_used = any(not (each.is_guard or each.wal) for each in self._spec.sidecars.values())
+        is_used = any(not isinstance(sidecar, RunsGuard | ReceivesWal) for sidecar in self._spec.sidecars.values())
         return (self._spec.name,) if is_used else ()
 
     def containers(self, name: str) -> Containers:

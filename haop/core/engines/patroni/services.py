@@ -388,7 +388,7 @@ def standby_of(source: Endpoint) -> dict[str, Any]:
 def dynamic(spec: ClusterSpec) -> dict[str, Any]:
     """Return Patroni's dynamic configuration, which is stored in etcd and is the same for all nodes."""
     pace, names = PACES[spec.hosts.pace], [node.name for node in spec.nodes]
-    archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
+    archives = spec.sidecar_slots
     shared = {**_SHARED, "max_locks_per_transaction": str(VERSIONS[spec.postgres].max_locks_per_transaction)}
     return {
         "ttl": pace.ttl,

@@ -17,6 +17,7 @@ from haop.core.engines.streaming.promotions import Promotions
 from haop.core.project import Project, Secrets, applied
 from haop.core.runtimes.base import Data, Runtime
 from haop.errors import HaopError, Refused
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.hint import Hint
 from haop.model.history import History
 from haop.model.promotion import most_advanced, standby_wal
@@ -47,8 +48,8 @@ class Members(Nodes):
     @property
     def archive(self) -> ArchivedWal | None:
         """The WAL that the archive has received; None: there is no archive."""
-        found = ((name, sidecar.wal) for name, sidecar in self.spec.sidecars.items())
-        return next((ArchivedWal(self.data, name, folder) for name, folder in found if folder), None)
+        archives = ReceivesWal.among(self.spec.sidecars)
+        return next((ArchivedWal(self.data, name, archive.wal) for name, archive in archives.items()), None)
 
     def services(self) -> Mapping[str, Service]:
         """Return the service definitions of the nodes, by name."""

@@ -29,6 +29,7 @@ from haop.core.engines.streaming import unconfirmed_standbys
 from haop.core.engines.streaming.members import Members
 from haop.core.project import guard_hold
 from haop.errors import DeadlineExceeded
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.model.server import Sender
@@ -260,7 +261,7 @@ def restore(members: Members) -> None:
                 replication.set_synchronous(connection, ())
         return
     standbys, begun = SyncStandbys(members), SYSTEM_CLOCK.monotonic()
-    archives = [name for name, sidecar in members.spec.sidecars.items() if sidecar.zero_loss]
+    archives = [name for name, archive in ReceivesWal.among(members.spec.sidecars).items() if archive.zero_loss]
     archives = [name for name in archives if members.runtime.state(name).state is State.RUNNING]
 
     def all_confirmed() -> bool:

@@ -17,6 +17,7 @@ from haop.core.runtimes.base import Step
 from haop.core.runtimes.compose.bundle import APPLY
 from haop.core.runtimes.compose.stack import Stack
 from haop.core.state.records.runtimes import DOCKER_RESOURCES
+from haop.model.config.sidecar_roles import RoutesClients, adopted_service_of
 from haop.model.docker_resource import DockerResource, Kind
 from haop.model.service import Service
 from haop.system.tolerance import tolerated
@@ -104,8 +105,8 @@ def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Se
             and container["State"]["Status"] == "running"
             and spec.name not in container["NetworkSettings"]["Networks"]
         ):
-            containers.connect(name, spec.name, [spec.sidecars[name].adopted_service or name, *service.aliases])
-            if spec.sidecars[name].leads_to:  # the sessions of its clients would hang on its former address
+            containers.connect(name, spec.name, [adopted_service_of(spec.sidecars[name]) or name, *service.aliases])
+            if isinstance(spec.sidecars[name], RoutesClients):  # Its clients would hang on its former address.
                 with claims.claim(stack.project, [name]):
                     containers.kill(name)
                     containers.start(name)

@@ -17,6 +17,7 @@ from haop.core.runtimes.compose import spare_ports
 from haop.core.runtimes.local import processes
 from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import image_layout
+from haop.model.config.sidecar_roles import RunsUserCode
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.model.hint import Hint
 
@@ -52,7 +53,7 @@ class PullFailed(Refused):
 
 def published_ports(spec: ClusterSpec) -> dict[str, int]:
     """Return the published port of every service that has one."""
-    sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.adopted_service}
+    sidecars = {name: port for name in spec.own_sidecars if (port := spec.sidecars[name].port)}
     return {node.name: node.port for node in spec.managed_nodes} | sidecars
 
 
@@ -68,7 +69,8 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
 
     spec = project.spec
     require_capable(containers.client, needs_host_network=bool(spec.container))
-    wanted = {f"{name}.{key}": path for name, each in spec.sidecars.items() for key, path in each.folders.items()}
+    programs = RunsUserCode.among(spec.sidecars)
+    wanted = {f"{name}.{key}": path for name, program in programs.items() for key, path in program.folders.items()}
     for key, folder in {"compose.init_scripts": spec.compose.init_scripts, **wanted}.items():
         if folder and not (project.root / folder).is_dir():
             hint = f"the path is relative to {CONFIG}"

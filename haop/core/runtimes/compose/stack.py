@@ -24,6 +24,7 @@ from haop.core.state.records.configuration import Placement
 from haop.core.state.records.runtimes import CONTAINER_DEFINITION, PROTECTED_DEFINITIONS
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import image_layout
+from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Service
@@ -232,7 +233,7 @@ class ContainerCreator:
         containers are stored.
         """
         spec, known = self._spec, self._protected_definitions()
-        sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.adopted_service)]
+        sidecars = [name for name in spec.own_sidecars if not isinstance(spec.sidecars[name], RunsGuard)]
         services = {}
         for name in (*(node.name for node in spec.nodes), *sidecars):
             if found := self._containers.inspect(name):
@@ -321,7 +322,7 @@ class ContainerCreator:
 
         Not with `--no-deps`: older versions of Compose then give a container the hash of another configuration.
         """
-        for name in (name for name, each in self._spec.sidecars.items() if each.is_guard and name in names):
+        for name in (name for name in RunsGuard.among(self._spec.sidecars) if name in names):
             self._containers.remove(name)  # it depends on the nodes, and has no data
         if existing := [name for name in names if self._containers.inspect(name)]:
             # Else an observer would restore the container that Compose removes.

@@ -13,6 +13,7 @@ from haop.core.state.records.runtimes import DEPLOYED_HOSTS, DeployedHosts
 from haop.errors import HostUnreachable
 from haop.migration.readers import layouts
 from haop.model.config.hosts import TUNNEL, WATCHER, HostSpec
+from haop.model.config.sidecar_roles import HasStandbys
 from haop.system.tolerance import tolerated
 
 
@@ -133,7 +134,8 @@ class OrphanFinder:
         host_services = {name: wanted for host in hosts for name, wanted in spec.hosts.on(host).items()}
         host_services |= {f"{WATCHER}{host}": host in spec.watched_hosts for host in hosts}
         host_services |= {f"{TUNNEL}{host}": host in spec.tunnel_hosts for host in hosts}
-        standbys = (f"{kind.name}-{host}" for kind in features.sidecar_kinds() if kind.has_standbys for host in hosts)
+        kinds = (kind for kind in features.sidecar_kinds() if issubclass(kind, HasStandbys))
+        standbys = (f"{kind.name}-{host}" for kind in kinds for host in hosts)
         host_services |= {name: name in spec.sidecars for name in standbys}
         wanted = {
             *(node.name for node in spec.nodes),

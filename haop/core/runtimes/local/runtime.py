@@ -29,6 +29,7 @@ from haop.core.state.records.configuration import APPLIED, CURRENT
 from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.migration.readers import layouts
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.system import pids
@@ -185,7 +186,7 @@ class LocalRuntime(Runtime):
             needs_rebuild = fence_marker.needs_rebuild(self._folders.read_marker(name))
             return ServiceState(State.STOPPED, fenced, intruder=intruder, needs_rebuild=needs_rebuild)
         if (sidecar := self._spec.sidecars.get(name)) and self._folders.record(name).exists():
-            lacks_folder = sidecar.wal and not os.path.exists(sidecar.wal)  # noqa: PTH110 - it never raises
+            lacks_folder = isinstance(sidecar, ReceivesWal) and not os.path.exists(sidecar.wal)  # noqa: PTH110 - it never raises
             return ServiceState(State.ABSENT, has_failed=True, problem=Problem.NOT_MOUNTED if lacks_folder else None)
         port = next((node.port for node in self._spec.nodes if node.name == name), None)
         holder = processes.port_holder(port) if port else None

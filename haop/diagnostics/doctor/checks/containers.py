@@ -11,6 +11,7 @@ from haop.diagnostics.doctor.facts import Facts
 from haop.features import sidecars_with_data
 from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK
+from haop.model.config.sidecar_roles import RunsUserCode
 from haop.model.diagnosis import ContainerFacts, MountFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint
@@ -167,7 +168,7 @@ def port_open(facts: Facts) -> Results:
 @_check("password-inspected", runtime="compose")
 def password_inspected(facts: Facts) -> Results:
     """Passwords that `docker inspect` shows, unless haop.toml asks for that."""
-    allowed = {name for name, sidecar in facts.spec.sidecars.items() if sidecar.shows_passwords}
+    allowed = {name for name, sidecar in RunsUserCode.among(facts.spec.sidecars).items() if sidecar.shows_passwords}
     for name, container in _containers(facts):
         if isinstance(container, Gap):
             yield container

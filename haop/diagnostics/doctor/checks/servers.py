@@ -144,7 +144,7 @@ def unknown_slots(facts: Facts) -> Iterator[tuple[str, Slot]]:
     if not facts.primary:
         return
     own = {node.slot for node in facts.spec.nodes}
-    sidecar_slots = {slot for sidecar in facts.spec.sidecars.values() for slot in sidecar.slots}
+    sidecar_slots = {*facts.spec.sidecar_slots}
     for node, server in facts.reachable_servers.items():
         if facts.spec.hosts:  # Patroni keeps the slots of all nodes on all nodes
             known = own | {slot_of(name) for name in facts.spec.hosts.followers}

@@ -8,6 +8,7 @@ from haop.core.cluster import orphans
 from haop.core.operations import salvage
 from haop.diagnostics.doctor.check import Group, Results, checking, error, info, warning
 from haop.diagnostics.doctor.facts import Facts
+from haop.model.config.sidecar_roles import RunsUserCode
 from haop.model.config.spec import Durability, node_image
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
@@ -192,7 +193,9 @@ def _pin_hint(facts: Facts, service: str, image: str) -> str:
 def single_host(facts: Facts) -> Results:
     """An environment variable of the application that names only one node."""
     nodes = {node.name for node in facts.spec.nodes}
-    variables = [item for sidecar in facts.spec.sidecars.values() for item in sidecar.variables.items()]
+    variables = [
+        item for sidecar in RunsUserCode.among(facts.spec.sidecars).values() for item in sidecar.variables.items()
+    ]
     for variable, value in variables:
         for hosts in (value, *_HOSTS.findall(value)):
             names = [host.partition(":")[0] for host in hosts.split(",")]
