@@ -63,7 +63,8 @@ def assert_looking_writes_nothing(project: Path, folder: Path) -> None:
 
 
 def rows_by_node(project: Path) -> dict[str, int]:
-    (ledger,) = CURRENT.json(project, "check", "--contents")["tables"]
+    tables = CURRENT.json(project, "check", "--contents")["tables"]
+    (ledger,) = [table for table in tables if table["schema"] == "public"]  # A restore has left a copy beside it.
     return {node: read["rows"] for node, read in ledger["nodes"].items()}
 
 
@@ -337,7 +338,8 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         shutil.rmtree(repository)
         repository.mkdir()
 
-        assert "--line timeline-1 or --line timeline-2" in CURRENT.run(project, "restore", "cluster", code=2).err
+        refused = CURRENT.run(project, "restore", "cluster", "--yes", code=2)
+        assert "--line timeline-1 or --line timeline-2" in refused.err
         CURRENT.run(project, "restore", "cluster", "--line", "timeline-1", "--yes", code=baseline_exit_code(project))
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
