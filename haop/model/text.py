@@ -90,11 +90,11 @@ def size(count: int | None) -> str:
     """Format a number of bytes with a fitting unit.
 
     >>> size(1536), size(12), size(None)
-    ('1.5 KiB', '12 Bytes', '–')
+    ('1.5 KiB', '12 B', '–')
     """
     from humanize import naturalsize  # noqa: PLC0415 - the Django kit imports this module, and lacks the library
 
-    return "–" if count is None else naturalsize(count, binary=True)
+    return "–" if count is None else re.sub("Bytes?", "B", naturalsize(count, binary=True))  # Tables are narrow.
 
 
 def plural(count: int, one: str, several: str | None = None) -> str:

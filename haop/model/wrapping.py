@@ -19,7 +19,7 @@ _PROSE = re.compile(
     "|here|if|in|instead|into|is|it|its|may|must|needs|no|not|of|on|only|or|so|than|that|the|their|them|then|there"
     "|these|this|to|until|was|were|what|when|where|which|while|will|with|without|would|you|your|·"
 )
-_UNIT = re.compile(r"(?:m?s|min|h|d|[kKMGT]?i?B|Bytes|%)\W*")
+_UNIT = re.compile(r"(?:m?s|min|h|d|[kKMGT]?i?B|%)\W*")
 _WORD = re.compile(r"[^ ]+")
 _QUOTED = re.compile(r"""(?<!\w)(?:"[^"]*"|'[^']*'|`[^`]*`)|(?<=\w)\([^()]*\)""")
 _LABEL = re.compile(r" *(?:(?:[-+*✓✗]|\d+\.|(?i:error|hint|info|plan|warning):) +)")

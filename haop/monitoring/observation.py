@@ -45,6 +45,7 @@ class Observation:
             values = json.loads(text)
             findings = (Finding(**{**each, "severity": Severity(each["severity"])}) for each in values["findings"])
             events = (Event(**{**each, "at": datetime.fromisoformat(each["at"])}) for each in values["events"])
-            return cls(**{**values, "findings": tuple(findings), "events": tuple(events), "unverified": ()})
+            lists = {key: tuple(value) for key, value in values.items() if isinstance(value, list)}
+            return cls(**{**values, **lists, "findings": tuple(findings), "events": tuple(events)})
         except (KeyError, TypeError) as error:
             raise ValueError("its answer is that of another version of haop") from error

@@ -15,6 +15,7 @@ from haop.core.operations import declared, outage, status, up, up_steps
 from haop.core.project import Project, guard_hold
 from haop.core.project.audit import audited
 from haop.core.state.records import pairing, replacement
+from haop.core.state.records.begun_restore import BegunRestore
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.service import State
@@ -118,6 +119,18 @@ def is_interrupted(project: Project) -> bool:
     return bool(record and record.is_interrupted and record.by in {COMMAND, replacement.FROM_BACKUP})
 
 
+def go_on(cluster: Cluster, begun: BegunRestore, checks: Preflight, operator: Operator) -> status.Assessment:
+    """Start and verify the data that an interrupted call has activated. Return the cluster's status."""
+    before = application.running(cluster, checks)
+    install.take_over(cluster.project, checks, operator)
+    assessment = install.start_earlier_data(cluster, checks, operator)
+    if removal := old_data.removal(cluster, begun.node, begun.moved):
+        checks.note(removal)
+    if before and assessment.status.primary:
+        application.verify(before, checks, operator)
+    return assessment
+
+
 def start_interrupted(cluster: Cluster, operator: Operator) -> None:
     """Start the cluster that an interrupted restore has stopped, because a new restore needs its primary."""
     if cluster.engine.observe().primary:
@@ -205,7 +218,7 @@ class ClusterRestore:
             outcome.detail = recovery.choice.summary
             hold.enter_context(guard_hold.hold_until_primary(cluster.project))
             with self._switching(highest, watch) as primary:
-                self.moved = install.activate(destination, self._checks, primary)
+                self.moved = install.activate(recovery, destination, self._checks, primary)
             self._record_undone_time(before.timeline)
             assessment = up.up(cluster, self._progress, consent)
             if (now := assessment.status.primary) and now.name in self._lost:

@@ -55,10 +55,10 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     """
     begun = _interrupted_copy(source, request)
     if begun and (record := BEGUN_RESTORE.read(begun.project)) and record.has_data:
-        operator.caution("an earlier call has restored the data; they are started")
-        cluster, recovery = begun, None
+        cluster, recovery, summary = begun, None, install.take_over(begun.project, checks, operator)
     else:
         cluster, recovery = _activate(source, request, begun, checks, operator)
+        summary = install.summary(recovery)
     operator.remark(f"the copy differs from {source.project.root}:")
     for difference in differences.between(source.project, cluster.project, {}):
         operator.remark(f"  {difference}")
@@ -68,15 +68,13 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     report_unlogged(cluster, "in the copy", checks, operator)
     if recovery:
         report_remarks(recovery, checks, operator)
-    else:
-        checks.resumed(assessment.findings)
     if servers := _foreign_servers(cluster):
         operator.warn(
             f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
             "before you use the copy, give these servers another address there, with ALTER SERVER",
         )
     checks.note(f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes")
-    return Restored(cluster, assessment, recovery)
+    return Restored(cluster, assessment, summary)
 
 
 def _interrupted_copy(source: Cluster, request: CopyRequest) -> Cluster | None:
@@ -116,7 +114,7 @@ def _activate(
                 cluster=cluster, node=node, source=request.source, note=note, command=None, copy_of=source.project.root
             )
             install.stage(recovery, destination, checks, operator)
-            install.activate(destination, checks)
+            install.activate(recovery, destination, checks)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery
@@ -163,7 +161,7 @@ def _new_project(source: Cluster, request: CopyRequest) -> Iterator[Cluster]:
     cluster = Cluster.of(init.write_project(folder, _files(source, folder, request)))
     try:
         cluster = placement.for_render(cluster)
-        install.record_begin(cluster.project, request.source, source.project.root, has_data=False)
+        install.record_begin(cluster.project, request.source, source.project.root)
         yield cluster
     except BaseException:
         with tolerated("services or data of the unfinished copy may be left"):

@@ -2,7 +2,7 @@
 
 import secrets
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.addons.unreplicated import unlogged
@@ -12,6 +12,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import up
 from haop.core.operations.status import Assessment
 from haop.core.project import Project
+from haop.core.project.audit import record
 from haop.core.state.records import replacement
 from haop.core.state.records.begun_restore import BEGUN_RESTORE, BegunRestore
 from haop.restore import sequences
@@ -23,8 +24,6 @@ from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
-
-EARLIER_DATA = "the data of the earlier call"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,27 +54,31 @@ def stage(recovery: Recovery, destination: Destination, checks: Preflight, progr
         sequences.skip_ahead(cluster, node, progress)
 
 
-def activate(destination: Destination, checks: Preflight, primary: str | None = None) -> tuple[str, str] | None:
+def activate(
+    recovery: Recovery, destination: Destination, checks: Preflight, primary: str | None = None
+) -> tuple[str, str] | None:
     """Stop the nodes so that they next start on the staged data. The data of `primary` are kept.
 
     Returns:
         The node and the folder that keep the former data, if the engine has moved them already.
     """
     cluster, node = destination.cluster, destination.node
-    record_begin(cluster.project, destination.source, destination.copy_of, has_data=False)
+    begun = record_begin(cluster.project, destination.source, destination.copy_of)
     if destination.command:
         DUE_PASSWORDS.write(cluster.project, checks.due_passwords or None)
         replacement.begin(cluster.project, destination.command, are_older=True)
     moved = cluster.restorable().activate_restored_data(node, primary or node)
-    record_begin(cluster.project, destination.source, destination.copy_of, has_data=True)
+    activated = replace(begun, has_data=True, summary=summary(recovery), node=node, moved=moved)
+    BEGUN_RESTORE.write(cluster.project, checks.stored_in(activated))
     return moved
 
 
-def record_begin(project: Project, source: Source, copy_of: Path | None, *, has_data: bool) -> None:
-    """Record how far the restore of this source has come, for a call that repeats it. `haop up` removes the record."""
+def record_begin(project: Project, source: Source, copy_of: Path | None) -> BegunRestore:
+    """Record that a restore of this source has begun, for a call that repeats it. `haop up` removes the record."""
     origin = str(copy_of) if copy_of else None
-    begun = BegunRestore(target=_target_of(source), lineage=source.lineage, copy_of=origin, has_data=has_data)
+    begun = BegunRestore(target=_target_of(source), lineage=source.lineage, copy_of=origin)
     BEGUN_RESTORE.write(project, begun)
+    return begun
 
 
 def earlier_call(project: Project, source: Source, copy_of: Path | None = None) -> BegunRestore | None:
@@ -90,9 +93,20 @@ def _target_of(source: Source) -> str:
     return repr((source.target, source.store_time))
 
 
+def take_over(project: Project, checks: Preflight, operator: Operator) -> str:
+    """Go on from an interrupted call that has activated its data. Return what those data are."""
+    begun = BEGUN_RESTORE.read_if_intact(project)
+    if not (begun and begun.has_data):  # An earlier `haop up` has started them, and removed the record.
+        operator.caution("an earlier call has restored the data, to its own target; they are started")
+        return "the data of the earlier call"
+    operator.caution(f"an earlier call has restored {begun.summary}; these data are started")
+    checks.take_over(begun)
+    record(project, "restore", begun.summary, node=begun.node)
+    return begun.summary
+
+
 def start_earlier_data(cluster: Cluster, checks: Preflight, operator: Operator) -> Assessment:
     """Start and verify the data that an interrupted call has activated. Return the cluster's status."""
-    operator.caution("an earlier call has restored the data, to its own target; they are started")
     assessment = up.up(cluster, operator, lambda _plan: True)
     checks.resumed(assessment.findings)
     checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))

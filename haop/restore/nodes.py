@@ -61,7 +61,7 @@ class Restored:
 
     cluster: Cluster
     assessment: Assessment
-    recovery: Recovery | None  # None: an earlier call has recovered the data
+    summary: str  # of the restored data
 
 
 def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None:
@@ -138,7 +138,7 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
     data = activate(cluster, request, checks, operator, compares_config=True)
     assessment = start(data, operator, on_writable=partial(announce_writable, checks, operator))
     verify(data, checks, operator)
-    return Restored(data.cluster, assessment, data.recovery)
+    return Restored(data.cluster, assessment, install.summary(data.recovery))
 
 
 def activate(
@@ -180,7 +180,7 @@ def activate(
                 install.stage(recovery, destination, checks, operator)
             outcome.detail = recovery.choice.summary
             service.run("restored")
-            install.activate(destination, checks)
+            install.activate(recovery, destination, checks)
     if compares_config:
         with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
             outdated_files.warn(cluster.project, origin.configuration(), operator)

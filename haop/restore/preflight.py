@@ -5,13 +5,16 @@ restore has not run, is unknown in the outcome.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
+
+import msgspec
 
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
+from haop.core.state.records.begun_restore import BegunRestore
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.text import one_line
@@ -129,6 +132,18 @@ class Preflight:
             if remark.check is Check.ACCESS and remark.verdict is Verdict.NOTE:  # the others have been warnings
                 self._operator.remark(f"plan: {one_line(remark.message)}")
         return review.has_differences
+
+    def stored_in(self, begun: BegunRestore) -> BegunRestore:
+        """Return the record with the results so far, which a repeated call could not find out again."""
+        return replace(
+            begun, kind=self.kind, checked=tuple(sorted(self._checked)), remarks=tuple(map(asdict, self.remarks))
+        )
+
+    def take_over(self, begun: BegunRestore) -> None:
+        """Take the results of the call that has checked and activated the data."""
+        self._checked |= {*map(Check, begun.checked)}
+        for remark in begun.remarks:
+            self._add(msgspec.convert(remark, Remark))
 
     def resumed(self, findings: Iterable[Finding]) -> None:
         """Record that an earlier call has checked and installed the data. `findings` have what it could not repair."""

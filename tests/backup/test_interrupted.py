@@ -84,7 +84,13 @@ def test_repeated_restore_goes_on_after_a_kill(shared, haop, point):
     write(shared, 9000, 9001)
     command = (*where, "restore", "cluster", "--to-name", name, "--yes")
     interrupt(command, point)
-    assert_outcome(when_unlocked(haop, *command), shared, backup_disk(shared))
+    done = when_unlocked(haop, *command)
+    assert_outcome(done, shared, backup_disk(shared))
+    assert (f"the point '{name}'" in done.out, "old data are kept" in done.out, "unknown:" in done.out) == (
+        True,
+        True,
+        False,
+    ), done
     assert rows_of(shared) == before
     await_archived(shared)
 

@@ -198,8 +198,9 @@ def findings() -> Iterator[str]:
 
 def events() -> Iterator[str]:
     """The values of `action` in `haop events --json`."""
+    of_store = {*nodes(ast.Call, {path: tree for path, tree in SOURCES.items() if path.match("store/worker/*")})}
     for function, call in CALLS:
-        if function in {"record", "_record", "audited"}:
+        if function in {"record", "_record", "audited"} and call not in of_store:  # Those write its state files.
             action = call.args[:1] if isinstance(call.func, ast.Attribute) and function != "audited" else call.args[1:2]
             yield from (word for node in action for word in literals(node))
         if function == "Event":

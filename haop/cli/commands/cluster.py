@@ -47,6 +47,7 @@ def register(app: typer.Typer) -> None:
         "--force-recreate": "haop up recreates what has changed; to restart all nodes: haop restart --rolling",
         "--no-recreate --no-deps": "omit it: haop up changes only what differs, and asks before a restart",
         "-V --renew-anon-volumes": "to replace the data of a standby: haop rebuild NODE",
+        "--from-backup": Hint("to restore the data from backups: haop restore cluster", "restore"),
         "--remove-orphans": habits.PRUNE,
         "--scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
         "--no-start --dry-run": "to see what would change in stack/: haop render --check",

@@ -51,6 +51,9 @@ _WHICH = Hint(
     "haop restore table NAME, haop restore file PATH, haop restore cluster, or haop restore machine FILE",
     "restore",
 )
+_WHICH_APPLIES = Hint(
+    f"{_WHICH}; without --sql-only, an undo or a table's restore applies the change", includes=[_WHICH]
+)
 _OF_EVERY_RESTORE = {"dry_run", "yes", "as_json"}
 _OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
 
@@ -156,9 +159,11 @@ def undo(
 
 
 @app.callback(invoke_without_command=True)
-@_RESTORES
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())  # It opens no project.
 @listed(Task.BACKUP, 2)
-@habits.hints({"": _WHICH, habits.ANY_OPTION: _WHICH})  # Recovery files of earlier releases name options that are gone.
+@habits.hints(
+    {"": _WHICH, "--undo --table --schema": _WHICH_APPLIES, habits.ANY_OPTION: _WHICH}
+)  # Recovery files of earlier releases name options that are gone.
 def restore(ctx: typer.Context) -> None:
     """Get a table, a file, the whole cluster or a lost machine back.
 

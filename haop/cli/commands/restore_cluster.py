@@ -2,7 +2,6 @@
 
 import typer
 
-from haop.backup.recovery import Recovery
 from haop.cli.commands.guard import offer_install
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.opening import Reads, enter_project, open_cluster
@@ -13,6 +12,7 @@ from haop.cli.policy import Policy
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration, heal
 from haop.core.operations.status import Assessment
+from haop.core.state.records.begun_restore import BegunRestore
 from haop.errors import Refused
 from haop.model.hint import only_up
 from haop.restore import cluster as whole
@@ -26,9 +26,9 @@ from haop.restore.request import ClusterRequest, CopyRequest, NodesRequest
 def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
     """Take the cluster back, or restore its lost nodes. `locks_as` is the policy of `haop up`, for the latter."""
     present = Cluster.of(desired_configuration.applied_project(enter_project(ctx)))
-    is_repeated = not request.dry_run and whole.is_interrupted(present.project) and not nodes.are_lost(present)
+    is_repeated = whole.is_interrupted(present.project) and not nodes.are_lost(present)
     if is_repeated and (begun := install.earlier_call(present.project, request.source)) and begun.has_data:
-        _start_earlier_data(ctx, locks_as, yes=yes, as_json=as_json)
+        _go_on(ctx, begun, locks_as, dry_run=request.dry_run, yes=yes, as_json=as_json)
         return
     if of_nodes := nodes.instead_of(request, present):
         _lost_nodes(ctx, of_nodes, locks_as, yes=yes, as_json=as_json)
@@ -36,23 +36,29 @@ def cluster(ctx: typer.Context, request: ClusterRequest, locks_as: Policy, *, ye
     terminal = Terminal(yes)
     checks = Preflight(Kind.CLUSTER, terminal)
     opened = open_cluster(ctx, changing=None if request.dry_run else "restore")
-    if is_repeated:
+    if is_repeated and not request.dry_run:
         whole.start_interrupted(opened, terminal)
     plan = whole.plan(opened, request, checks, terminal)
     if request.dry_run:
         show(screens.plan(checks, [str(plan)]), as_json)
         return
     assessment = whole.restore(opened, plan, checks, terminal)
-    show(_result(opened, assessment, plan.recovery, checks), as_json)
+    show(_result(opened, assessment, install.summary(plan.recovery), checks), as_json)
 
 
-def _start_earlier_data(ctx: typer.Context, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
+def _go_on(
+    ctx: typer.Context, begun: BegunRestore, locks_as: Policy, *, dry_run: bool, yes: bool, as_json: bool
+) -> None:
     """Complete a restore that was interrupted after it had activated its data."""
     terminal = Terminal(yes)
-    checks = Preflight(Kind.CLUSTER, terminal)
+    checks = Preflight(Kind(begun.kind), terminal)
+    if dry_run:
+        line = f"go on with the interrupted restore of {begun.summary}; what was written since that restore stays"
+        show(screens.plan(checks, [line]), as_json)
+        return
     opened = open_cluster(ctx, changing="up", locks_as=locks_as)
-    assessment = install.start_earlier_data(opened, checks, terminal)
-    show(_result(opened, assessment, None, checks), as_json)
+    assessment = whole.go_on(opened, begun, checks, terminal)
+    show(_result(opened, assessment, begun.summary, checks), as_json)
 
 
 def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, yes: bool, as_json: bool) -> None:
@@ -72,7 +78,7 @@ def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, 
         raise Refused("a follower gets its data from the other machine, and not from backups", hint=only_up())
     done = nodes.restore(opened, _confirmed(opened, request, terminal), checks, terminal)
     try:
-        show(_result(done.cluster, done.assessment, done.recovery, checks), as_json)
+        show(_result(done.cluster, done.assessment, done.summary, checks), as_json)
     finally:  # also if the cluster is degraded
         if done.assessment.status.primary and not (yes or as_json):
             offer_install(ctx)
@@ -83,7 +89,7 @@ def copy(ctx: typer.Context, request: CopyRequest, *, yes: bool, as_json: bool) 
     terminal = Terminal(yes)
     checks = Preflight(Kind.COPY, terminal)
     done = staging.restore(open_cluster(ctx, reads=Reads.FOLDER_IF_LOST), request, checks, terminal)
-    show(_result(done.cluster, done.assessment, done.recovery, checks), as_json)
+    show(_result(done.cluster, done.assessment, done.summary, checks), as_json)
 
 
 def _confirmed(opened: Cluster, request: NodesRequest, terminal: Terminal) -> NodesRequest:
@@ -101,8 +107,8 @@ def _confirmed(opened: Cluster, request: NodesRequest, terminal: Terminal) -> No
     return request
 
 
-def _result(restored: Cluster, assessment: Assessment, recovery: Recovery | None, checks: Preflight) -> Result:
+def _result(restored: Cluster, assessment: Assessment, summary: str, checks: Preflight) -> Result:
     return screens.result(
-        checks.outcome([install.summary(recovery) if recovery else install.EARLIER_DATA]),
+        checks.outcome([summary]),
         status=results.started(restored, assessment),
     )

@@ -14,7 +14,8 @@ from haop.cli.policy import Policy
 from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
-    from haop.core.operations.salvage import DiscardedWal
+    from datetime import datetime
+
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -83,10 +84,14 @@ def remove(
     from haop.cli.output.salvage import description, removed
     from haop.core.operations import salvage
 
-    project = open_cluster(ctx, changing="salvage remove").project
     if bool(names) == bool(older):
         raise Refused("give either names or --older", hint="haop salvage list")
-    kept = salvage.select_folders(project, names) if names else _older(salvage.list_folders(project), older or "")
+    before = _moment_of_age(older) if older else None
+    project = open_cluster(ctx, changing="salvage remove").project
+    if before:
+        kept = tuple(wal for wal in salvage.list_folders(project) if wal.kept_at < before)
+    else:
+        kept = salvage.select_folders(project, names or [])
     if kept:
         descriptions = "".join(f"\n{description(wal)}" for wal in kept)
         Terminal(yes).confirm(f"Delete permanently:{descriptions}\nContinue?")
@@ -94,10 +99,9 @@ def remove(
     show(removed(kept, salvage.size(project)))
 
 
-def _older(kept: "tuple[DiscardedWal, ...]", text: str) -> "tuple[DiscardedWal, ...]":
+def _moment_of_age(text: str) -> "datetime":
     from haop.model.values import minutes_or_months
 
     if count := minutes_or_months(text):
         raise Refused(f"--older {text} can mean minutes or months", hint=f"write {count}min or {count}mo")
-    before = values.moment("--older", text, ages=True)
-    return tuple(wal for wal in kept if wal.kept_at < before)
+    return values.moment("--older", text, ages=True)

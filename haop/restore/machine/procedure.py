@@ -118,7 +118,8 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
     ):
         cluster = _prepare_project(cluster, chosen)
         if replacement.pending(cluster.project) or (begun.has_data and not nodes.are_lost(cluster)):
-            assessment, restored = install.start_earlier_data(cluster, checks, operator), install.EARLIER_DATA
+            restored = install.take_over(cluster.project, checks, operator)
+            assessment = install.start_earlier_data(cluster, checks, operator)
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             data = _activate_database(cluster, chosen, begun, checks, operator, skips_ids=answers.skips_ids)

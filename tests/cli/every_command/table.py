@@ -24,7 +24,11 @@ class Row:
     sets: Mapping[str, object] = field(default_factory=dict)  # the keys that it is the command's job to change
 
 
-OPENS_NO_PROJECT = {"demo", "list"}  # the list would examine the projects of other tests; see diagnostics/test_list.py
+OPENS_NO_PROJECT = {
+    "demo",
+    "list",
+    "restore",
+}  # the list would examine the projects of other tests; see diagnostics/test_list.py
 
 # These write nothing.
 LOOKING = (

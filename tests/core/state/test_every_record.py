@@ -162,7 +162,7 @@ def test_deletion_of_the_data_removes_what_the_next_cluster_would_take_for_its_o
 
     assert deleted(Deleted.WITH_DATA) == {
         "application-to-start.json", "arriving.json", "guard/kept-pause.json", "losses/ids.json", "losses/open.json",
-        "moved.json", "restore-passwords.json",
+        "moved.json", "restore-begun.json", "restore-passwords.json",
         "open.json", "replaced.json", "served.json", "service.json", "trends.json", "upgrade-minor.json",
         "upgrade.json", "container.json", "file-backup.json", "file-backup-status.json", "offsite-drill.json",
         "losses/discarded.json", "offsite-drill-downloads.json",

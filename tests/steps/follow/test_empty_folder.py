@@ -94,7 +94,7 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     with closing(sqlite3.connect(first.folder / "web/job queue")) as database:
         database.execute("CREATE TABLE jobs (name)")
     plan = json.loads(second.haop(*follow, "--dry-run", "--json"))["plan"]
-    assert f"copy uploads, 8 Bytes, to the volume {project}_uploads" in plan
+    assert f"copy uploads, 8 B, to the volume {project}_uploads" in plan
     assert "SQLite files, each copied together with its journals: ./web/job queue" in plan
     assert not any(second.folder.iterdir())
 

@@ -12,7 +12,13 @@ class BegunRestore:
     target: str  # A repeated command goes on only if it asks for the same state.
     lineage: str | None
     copy_of: str | None  # The folder of the project whose backups `haop copy` restores.
-    has_data: bool  # The nodes start on the restored data.
+    has_data: bool = False  # The nodes start on the restored data.
+    summary: str = ""  # of those data
+    node: str = ""  # that starts as the primary
+    moved: tuple[str, str] | None = None  # the node and the folder of the former data, if the engine knows them
+    kind: str = ""  # of the restore, which decides the checks that are due
+    checked: tuple[str, ...] = ()  # the checks that have run
+    remarks: tuple[dict[str, str | None], ...] = ()  # what they have found
 
 
 BEGUN_RESTORE = Record(
