@@ -34,4 +34,4 @@ def test_the_golden_schemas_are_those_of_the_source():
     schemas = {*re.findall(r'"(haop\.[\w.-]+/\d+)"', source)} - {LEDGER}  # a stored file, which no command prints
     promised = {line.partition(" = ")[2] for line in golden_lines() if ": .schema = " in line}
     assert not schemas - promised, _ADD
-    assert promised - schemas == {"haop.drill.list/1"}, "Users rely on these."  # /2 has every key of /1
+    assert not promised - schemas, "Users rely on these."

@@ -9,6 +9,7 @@ import pytest
 
 from haop.core.cluster import Cluster
 from haop.core.project import load
+from haop.migration import files
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose.application import Stack
@@ -58,7 +59,7 @@ def kill_after_each_file_step(project: Path) -> None:
         for step in FILE_STEPS:
             config.write_text(original)
             number.unlink(missing_ok=True)
-            interrupt(UP, f"after haop.migration.files.{step}")
+            interrupt(UP, f"after {files.__name__}.{step}")
             assert number.exists() == (step == "write_format")
             CURRENT.run(project, "status", code=code)
             interrupt(UP, "after haop.migration.files.migrate")

@@ -165,10 +165,12 @@ def _find_target(
         _require_local_files(container)
     is_of_other_project = is_named_by_service and reference != container.name and not is_here
     if is_of_other_project and not directory and compose_project.default_file(base):
-        hint = f"start it: docker compose up --detach; for the other one: haop adopt {container.name} DIR"
+        hint = Hint(
+            f"start it: docker compose up --detach; for the other one: haop adopt {container.name} DIR", "adopt"
+        )
         raise Refused(
             f"this folder's Compose project has no container of {reference}; {container.name} belongs to another one",
-            hint=Hint(hint, "adopt"),
+            hint=hint,
         )
     with_files = _with_files(container, options.files, in_place=in_place)
     name = options.name or (name_from(directory.resolve()) if directory else default_name(with_files))
