@@ -33,6 +33,7 @@ _BYTES: dict[str, int] = {
         "m mb mi mib megabyte megabytes",
         "g gb gi gib gigabyte gigabytes",
         "t tb ti tib terabyte terabytes",
+        "p pb pi pib petabyte petabytes",
     ))
     for name in names.split()
 }  # fmt: skip

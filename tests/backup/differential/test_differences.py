@@ -85,9 +85,7 @@ def test_a_timeout_at_the_bucket_locked_backups_is_no_refusal(pair, history, tmp
     of_shell, of_python = pair.both("copy_backups")
 
     assert ("offsite.undeletable" in of_shell.states, "offsite.undeletable" in of_python.states) == (True, False)
-    assert of_python.logged == [
-        "WARNING:  haop: expired files stay in the store until tomorrow: i/o timeout"
-    ]
+    assert of_python.logged == ["WARNING:  haop: expired files stay in the store until tomorrow: i/o timeout"]
 
 
 def test_a_backup_that_the_repository_has_is_never_deleted(pair, history):
