@@ -25,10 +25,10 @@ from haop.backup.files.protocol import (
     Restore,
     Settle,
     SnapshotsLost,
-    Store,
     Swap,
 )
 from haop.backup.files.survey import Survey
+from haop.backup.store.remote import Store, kibibytes
 from haop.clients.docker import compose, file_jobs, file_workers
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.daemon import Docker
@@ -225,14 +225,13 @@ def cache_volume(cluster: str) -> str:
 def store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | None = None) -> Store:
     """Return the store of `[offsite]`, with its secrets from the variables of `.env`."""
     key_id, key, password = (variables.get(name, "") for name in Offsite.keys)
-    unit = {"k": 1, "M": 2**10, "G": 2**20}.get(offsite.limit[-1], 0)
     return Store(
         path=offsite.store,
         sftp=offsite.sftp,
         host_keys=offsite.host_keys,
         endpoint=offsite.endpoint,
         region=offsite.region,
-        upload_kibibytes=round(float(offsite.limit.rstrip("kMG")) * unit),
+        upload_kibibytes=kibibytes(offsite.limit),
         key_id=key_id,
         key=key,
         password=password,

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Manifest
-from haop.backup.sftp_address import SftpAddress
 from haop.errors import HaopError
 
 WORK = "/work"  # a volume that is deleted with the container
@@ -27,22 +26,6 @@ WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start,
 
 class SnapshotsLost(HaopError):
     """Objects of the repository are gone. The job has changed nothing, so that the loss is recorded first."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Store:
-    """The address and the secrets of an offsite store; see `Offsite`."""
-
-    path: str
-    sftp: SftpAddress | None
-    host_keys: tuple[str, ...]
-    endpoint: str
-    region: str
-    upload_kibibytes: int  # per second; 0: no limit
-    key_id: str = field(repr=False)
-    key: str = field(repr=False)
-    password: str = field(repr=False)
-    as_of: str = ""  # RFC 3339: read the objects' versions of this time
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,6 +9,7 @@ from typing import Self
 from urllib.parse import urlsplit
 
 from haop.backup.config import Offsite
+from haop.backup.store.remote import PRIVATE_KEY
 from haop.core.project import CONFIG, ENV, Edit, env_file, toml_text
 from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
@@ -16,7 +17,6 @@ from haop.model.config.table import SpecError, Table
 STORE, ENDPOINT, REGION, HOST_KEY = "OFFSITE_STORE", "OFFSITE_ENDPOINT", "OFFSITE_REGION", "OFFSITE_HOST_KEY"
 KEY_ID, KEY, PASSWORD = Offsite.keys
 VARIABLES = (STORE, ENDPOINT, REGION, HOST_KEY, KEY_ID, KEY, PASSWORD)
-PRIVATE_KEY = "-----BEGIN"  # as `offsite.sh` tells a private key from a password
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,6 @@ from haop.backup.store.access import (
     KEY,
     KEY_ID,
     PASSWORD,
-    PRIVATE_KEY,
     REGION,
     STORE,
     VARIABLES,
@@ -24,6 +23,7 @@ from haop.backup.store.access import (
     is_sftp,
     normalised_url,
 )
+from haop.backup.store.remote import PRIVATE_KEY
 from haop.cli.dialogue import Terminal
 from haop.core.cluster import command_lock
 from haop.errors import Refused

@@ -22,10 +22,11 @@ from typing import Any
 from haop.application.mount_limits import is_in
 from haop.backup.files import mount_table
 from haop.backup.files.manifest import ROOT
-from haop.backup.files.protocol import WORK, Check, Store
+from haop.backup.files.protocol import WORK, Check
 from haop.backup.files.worker import backend, maintenance
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import FAILED, Restic, literal
+from haop.backup.store.remote import Store
 from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.system import programs

@@ -25,6 +25,7 @@ from haop.backup.files.worker import (
 )
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
+from haop.backup.store.remote import Store
 from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
@@ -57,7 +58,7 @@ def main() -> None:
     os.chdir(protocol.WORK)
     requests = _requests()
     request = next(requests)
-    store = converted(request["store"], protocol.Store) if request["store"] else None
+    store = converted(request["store"], Store) if request["store"] else None
     try:
         if request["kind"] == "Survey":
             _survey(request["job"])

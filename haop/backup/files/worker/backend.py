@@ -5,22 +5,22 @@ that refuses deletions.
 """
 
 import os
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
 
-from haop.backup.files.protocol import BACKUPS, WORK, Store
+from haop.backup.files.protocol import BACKUPS, WORK
 from haop.backup.files.worker import rest_server
 from haop.backup.files.worker.lister import BucketLister, Lister, LocalLister, SftpLister
 from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
 from haop.backup.sftp_address import SftpAddress
+from haop.backup.store import failures
+from haop.backup.store.remote import Store, rclone_variables
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs, state_file
 
 _KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
-_REFUSAL = re.compile(r"denied|forbidden|locked|status ?code: 40[1359]", re.IGNORECASE)  # as in offsite_prune.sh
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def _in_store(store: Store, *, writes: bool) -> Backend:
         return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, _lister(store, environment))
     lister = _lister(replace(store, as_of=""), environment)
     if writes and _refuses_deletion(remote, rclone := _rclone_environment(store)):
-        address = rest_server.serve_without_locks(remote, rclone | {"RCLONE_BWLIMIT": f"{store.upload_kibibytes}k:off"})
+        address = rest_server.serve_without_locks(remote, rclone)
         return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, lister, refuses_deletion=True)
     return Backend(options, environment, lister)
 
@@ -91,7 +91,7 @@ def _s3(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
 
 
 def _sftp(store: Store, server: SftpAddress) -> tuple[tuple[str, ...], dict[str, str]]:
-    _KNOWN_HOSTS.write_text("".join(f"{server.known_host} {key}\n" for key in store.host_keys), encoding="utf-8")
+    _KNOWN_HOSTS.write_text(store.known_hosts, encoding="utf-8")
     state_file.replace(_KEY, f"{store.key}\n", mode=0o600, durable=False)
     state_file.replace(_ASKPASS, f"#!/bin/sh\nexec cat {_KEY}\n", mode=0o700, durable=False)
     options = " ".join(_ssh_options(store))
@@ -111,34 +111,15 @@ def _ssh_options(store: Store) -> list[str]:
         "UpdateHostKeys=no",
         "ConnectTimeout=20",
         "ServerAliveInterval=20",
-        *(by_key if _has_private_key(store) else by_password),
+        *(by_key if store.has_private_key else by_password),
     )
     return [word for each in settings for word in ("-o", each)]
 
 
-def _has_private_key(store: Store) -> bool:
-    return store.key.startswith("-----BEGIN")
-
-
 def _rclone_environment(store: Store) -> dict[str, str]:
-    """Return the variables that define rclone's remote "store", as `offsite_store.sh` does."""
-    general = {"CONFIG": "/notfound", "RETRIES": "1", "LOW_LEVEL_RETRIES": "2", "CONTIMEOUT": "10s", "TIMEOUT": "60s"}
-    environment = {"HOME": WORK, "RCLONE_IGNORE_CHECKSUM": "true"} | {f"RCLONE_{k}": v for k, v in general.items()}
-    if server := store.sftp:
-        remote = {"USER": server.user, "HOST": server.host, "PORT": str(server.port)}
-        remote |= {"TYPE": "sftp", "KNOWN_HOSTS_FILE": str(_KNOWN_HOSTS), "SHELL_TYPE": "none"}
-        remote["DISABLE_HASHCHECK"] = "true"
-        if _has_private_key(store):
-            remote["KEY_FILE"] = str(_KEY)
-        else:
-            obscured = programs.run(("rclone", "obscure", "-"), stdin=store.key, environment=environment)
-            remote["PASS"] = obscured.stdout.strip()
-    else:
-        remote = {"TYPE": "s3", "PROVIDER": "Other" if store.endpoint else "AWS", "NO_CHECK_BUCKET": "true"}
-        remote |= {"ENDPOINT": store.endpoint, "REGION": store.region, "VERSION_AT": store.as_of}
-        remote |= {"ACCESS_KEY_ID": store.key_id, "SECRET_ACCESS_KEY": store.key}
-        remote["NO_HEAD"] = "true"  # rclone 1.60 would ask for the version of each upload, which Cloudflare R2 refuses
-    return environment | {f"RCLONE_CONFIG_STORE_{name}": value for name, value in remote.items() if value}
+    variables = rclone_variables(store, key_file=_KEY, known_hosts=_KNOWN_HOSTS)
+    # rclone 1.60 would ask for the version of each upload, which Cloudflare R2 refuses.
+    return variables | {"HOME": WORK, "RCLONE_LOW_LEVEL_RETRIES": "2", "RCLONE_S3_NO_HEAD": "true"}
 
 
 def _refuses_deletion(remote: str, environment: Mapping[str, str]) -> bool:
@@ -147,14 +128,14 @@ def _refuses_deletion(remote: str, environment: Mapping[str, str]) -> bool:
     Any other failure proves nothing, and restic keeps its locks. If the store cannot be written, restic says why.
     """
 
-    def failure(*arguments: str) -> str:
+    def failure(*arguments: str) -> failures.Cause | None:
         try:
             programs.run(("rclone", *arguments, f"{remote}deletion-test"), environment=environment)
         except CommandFailed as error:
-            return error.reason.replace(remote.removeprefix("store:").rstrip("/"), "")  # it may have any word
-        return ""
+            return failures.classify(error.reason)
+        return None
 
     content = Path(WORK, "deletion-test")
     content.write_bytes(os.urandom(8))
     failure("deletefile")  # the retention of an old object may have ended
-    return not failure("copyto", "--ignore-existing", str(content)) and bool(_REFUSAL.search(failure("deletefile")))
+    return not failure("copyto", "--ignore-existing", str(content)) and failure("deletefile") in failures.REFUSALS
