@@ -9,6 +9,7 @@ Needs root, git's history, rclone, libfaketime, and the PostgreSQL 16 of .ci/mor
 import argparse
 import logging
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -143,6 +144,15 @@ class Shop:
         roots = (each for each in found.values() if each.info["ppid"] not in found)
         return min(roots, key=lambda each: each.info["create_time"] or time.time())
 
+    def store_program(self) -> psutil.Process:
+        """Return the process of the offsite service since it is Python."""
+        return next(
+            process
+            for process in psutil.process_iter(["cmdline"])
+            if (process.info["cmdline"] or [""])[-1] == "haop.backup.store.worker"
+            and Path(process.environ()["HAOP_SECRETS"]).is_relative_to(self.folder)
+        )
+
     def run_night(self, day: datetime) -> None:
         """Run what the backup service runs at its scheduled time."""
         self.set_clock(day + _NIGHT)
@@ -190,7 +200,8 @@ class Shop:
 
     def await_upload(self) -> None:
         """End the offsite service's pauses until the store has all backups and WAL."""
-        since, state = time.time(), Path(self.service("offsite.sh").environ()["HAOP_SECRETS"]).with_name("state")
+        since, is_shell = time.time(), "program.json" not in (self.project / "stack/offsite.sh").read_text()
+        service = self.service("offsite.sh") if is_shell else self.store_program()
         newest = max(path.stem for path in self.repository.glob("backups/*.info"))
 
         def is_complete() -> bool:
@@ -202,8 +213,11 @@ class Shop:
                 and stored.read_text().strip() == newest
             ):
                 return True
-            for name in ("copy_changes", "copy_backups"):
-                (state / f"paused.{name}").unlink(missing_ok=True)
+            if is_shell:
+                for paused in Path(service.environ()["HAOP_SECRETS"]).with_name("state").glob("paused.*"):
+                    paused.unlink(missing_ok=True)
+            else:
+                service.send_signal(signal.SIGUSR1)
             return False
 
         wait_until(is_complete, deadline=900, pause=1, waiting_for="the upload")

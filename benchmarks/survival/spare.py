@@ -68,7 +68,7 @@ def _fill_registry(machine: Machine) -> None:
     build = ("docker", "build", "--force-rm", "--tag", _WITH_PACKAGES, "--file", "-", str(guard.image_folder()))
     subprocess.run(build, input=_DOCKERFILE, text=True, check=True)
     machine.host.load([_WITH_PACKAGES])
-    rclone = str(Offsite(store="").image)
+    rclone = Offsite(store="").rclone_image
     for image, name in (
         (_WITH_PACKAGES, f"library/{_PYTHON}"),
         (PROXY_IMAGE, f"library/{PROXY_IMAGE}"),

@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
+from haop.backup import store_program
 from haop.backup.layout import HISTORY_FILES
 from haop.backup.sftp_address import SSH_PORT, SftpAddress
 from haop.errors import BadConfiguration
@@ -285,8 +286,13 @@ class Offsite(StoresConfiguration, WorksInGuard):
         return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
     @property
+    def rclone_image(self) -> str:
+        """The image from which the service's own image takes rclone."""
+        return self.image or _IMAGE
+
+    @property
     def store_environment(self) -> dict[str, str]:
-        """The variables with which `offsite.sh` finds the store."""
+        """The variables with which the store's program finds the store."""
         variables = {
             "HAOP_STORE": self.store,
             "HAOP_ENDPOINT": self.endpoint,
@@ -313,7 +319,10 @@ class Offsite(StoresConfiguration, WorksInGuard):
             raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)
         return Service(
             name=self.name,
-            image=self.image,
+            image=store_program.image(self.rclone_image),
+            build="./offsite",
+            arguments=store_program.build_arguments(self.rclone_image),
+            files={"offsite/Dockerfile": store_program.dockerfile()},
             script="offsite.sh",
             port=self.port,
             listens_on=0,
@@ -325,7 +334,10 @@ class Offsite(StoresConfiguration, WorksInGuard):
                 **({"HAOP_REHEARSAL": "yes"} if context.rehearsal else {}),
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.undeletable_seconds:.0f}",
             },
-            secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
+            secrets={
+                PurePosixPath(name): f"{text}\n"
+                for name, text in {**secrets, store_program.FILE: store_program.text()}.items()
+            },
             volume=Volume(target=archive.repository, source=archive.repository),
             capabilities=_OFFSITE_CAPABILITIES,
             reaps=True,

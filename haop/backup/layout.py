@@ -12,7 +12,7 @@ class _Entry(Flag):
 
 
 IDENTIFIER = "system_identifier"  # of the cluster; it makes the folder a repository
-FETCHING = "fetching"  # the folder is being filled from the offsite store (offsite_fetch.sh)
+FETCHING = "fetching"  # the folder is being filled from the offsite store (store/worker/fetch.py)
 SWITCHING = "switching"  # an upgrade is moving a history (former.sh)
 FILE_SNAPSHOTS = "haop-files"  # restic's repository, here or at the top of the offsite store; only root may read it
 
@@ -41,13 +41,13 @@ _ENTRIES = {
     "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup, or of the check in its place
     "README.txt": _Entry.HISTORY | _Entry.EARLY,
     "offsite.begun": _Entry.HISTORY,  # there is an offsite backup, so backup.sh records what it moves and removes
-    "offsite.line": _Entry.HISTORY,  # this cluster's lineage in the store (offsite_line.sh)
+    "offsite.line": _Entry.HISTORY,  # this cluster's lineage in the store (store/rules/lineages.py)
     "offsite.restored": _Entry.HISTORY,  # a restored cluster has taken over, and needs a new lineage
     "offsite.removed": _Entry.HISTORY,  # pruned files, to remove from the store
     "offsite.aside": _Entry.HISTORY,  # files that were set aside here, and not yet in the store
-    "offsite.going": _Entry.HISTORY,  # those of them that offsite.sh is working on
+    "offsite.going": _Entry.HISTORY,  # those of them that the offsite service is working on
     "offsite.backups": _Entry.HISTORY,  # the newest backup in the store
-    "offsite.stored": _Entry.HISTORY,  # the objects that the store had at the last look (offsite_review.sh)
+    "offsite.stored": _Entry.HISTORY,  # the objects that the store had at the last look (store/rules/losses.py)
     "offsite.entry": _Entry.HISTORY,  # the last entry that this cluster has written to the store's journal
     "offsite.complete": _Entry.HISTORY,  # the time up to which the last upload has all WAL
     "offsite.position": _Entry.HISTORY,  # the timeline and the LSN up to which the last upload has all WAL
@@ -59,7 +59,7 @@ _ENTRIES = {
     FILE_SNAPSHOTS: _Entry.EARLY,
     FETCHING: _Entry.EARLY,
 }
-# Temporary files, and all of offsite.sh, such as offsite.rival: the last write of a second cluster to the store.
+# Temporary files, and the offsite service's, such as offsite.rival: the last write of a second cluster to the store.
 _EARLY_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")
 
 HISTORY_FILES = tuple(name for name, entry in _ENTRIES.items() if _Entry.HISTORY in entry)

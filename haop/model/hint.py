@@ -8,7 +8,7 @@ finding, which has no field for it. Besides, `with_folder` adds `-C` to the comm
 
 Released versions have stored these texts, and haop reads them again, so their words must not change:
 
-- "timeline N of the primary ends at LSN," in the mark of an unusable backup (`backup/repository.py`, offsite_copy.sh);
+- "timeline N of the primary ends at LSN," in the mark of an unusable backup (`backup/repository.py`, and the store);
 - "a file differs" in the same mark (take.sh);
 - "--restart=" in `undo` of an adoption's record (`adoption/facts.py`);
 - "from PostgreSQL N" in the event `upgrade` (`adoption/undo.py`);

@@ -1,4 +1,4 @@
-# --- Functions of both backup.sh and offsite.sh.
+# --- Functions that several parts of backup.sh use.
 
 refuse() {
     log_line FATAL "$1" >&2

@@ -1,67 +1,37 @@
-"""The offsite script after objects were deleted from the store, as by a lifecycle rule."""
+"""The offsite service after objects were deleted from the store, as by a lifecycle rule."""
 
 import shutil
 import subprocess
 from collections import Counter
-from contextlib import ExitStack
 
 import pytest
 
 from haop.backup.repository import parse_health
-from tests.backup.offsite_shell import FIRST, SECOND, THIRD, Machine, methods, running_store, segment, wal
+from haop.backup.store.worker.folder import Folder
+from tests.backup.made_up import FIRST, SECOND, THIRD, segment, wal
+from tests.backup.offsite_machine import MINUTE, machine, methods, store
 from tests.backup.store import BUCKET
 from tests.checkout import ROOT
 
-MINUTE = "copy_backups && copy_changes && copy_configuration && copy_backups"
-SIX_HOURS = 'touch -d @1000 "$state"/listed.* "$state/sound" "$state/announced"'
+__all__ = ["machine", "store"]  # fixtures
 
-
-@pytest.fixture(scope="module")
-def store():
-    with running_store() as made:
-        yield made
-
-
-@pytest.fixture(scope="module")
-def prepared(tmp_path_factory, store):
-    """The folder in which the machine of `first` is saved, and the objects of its store."""
-    folder = tmp_path_factory.mktemp("prepared")
-    with ExitStack() as stack:
-        fill_store(made := Machine(folder / "first", store, stack))
-        made.save(folder / "saved")
-    answers = {each.key: each.get() for each in store.bucket.objects.filter(Prefix="shop/")}
-    return folder, {key: {"Body": each["Body"].read(), "Metadata": each["Metadata"]} for key, each in answers.items()}
+SIX_HOURS = ("listed", "sound", "announced")
 
 
 @pytest.fixture
-def first(prepared, store):
+def first(machine):
     """A machine whose store has a full backup, two segments, a partial one in three pieces, and the configuration."""
-    (folder, objects), bucket = prepared, store.bucket
-    bucket.object_versions.delete()
-    for key, content in objects.items():
-        bucket.put_object(Key=key, **content)
-    shutil.rmtree(folder / "first")
-    with ExitStack() as stack:
-        yield Machine(folder / "first", store, stack).resume(folder / "saved")
-
-
-@pytest.fixture
-def unstarted(tmp_path, store):
-    with ExitStack() as stack:
-        yield Machine(tmp_path, store, stack, HAOP_STORE=f"{BUCKET}/empty")
-
-
-def fill_store(made):
-    content = wal(3000)
+    made, content = machine(), wal(3000)
     made.put("README.txt", "how to restore\n")
     made.put("../secrets/configuration.json", '{"haop.toml": ""}')
     made.put(f"wal/{segment(2)}", wal(10))
     made.put(f"wal/{segment(3)}.partial", content[:1000])
-    made.start(f"copy_changes && {MINUTE}")
+    made.start(("copy_changes", *MINUTE))
     for length in (2000, 3000):
         made.put(f"wal/{segment(3)}.partial", content[:length])
         made.run("copy_changes")
     assert (health(made).offsite_lacks, health(made).offsite_deleted) == ("", None)
+    return made
 
 
 def health(machine):
@@ -70,15 +40,14 @@ def health(machine):
 
 
 def delete(machine, store, pattern):
-    machine.run(f"rclone delete closed: --include '{pattern}'")
+    machine.rclone.run("delete", "closed:", "--include", pattern)
     for version in store.bucket.object_versions.all():  # a restore would read those
         if not version.is_latest:
             version.delete()
 
 
 def names(machine):
-    machine.run("rclone lsf --recursive --files-only --exclude '/journal/**' closed: >names")
-    return sorted((machine.folder / "names").read_text().split())
+    return sorted(machine.rclone.names("", "--recursive", "--files-only", "--exclude=/journal/**"))
 
 
 def complete_segment(machine):
@@ -91,9 +60,13 @@ def test_every_kind_of_object_is_uploaded_again_with_a_message(first, store, res
     delete(first, store, f"/{{writer,system_identifier,README.txt,configuration/*,backups/*/base*,wal/{segment(2)}*}}")
     assert len(names(first)) == len(before) - 6
 
-    (first.start if restarts else first.run)(f"{SIX_HOURS} && refresh_listing wal && refresh_listing backups")
+    if restarts:
+        first.start(())
+    first.age(*SIX_HOURS)
+    for folder in ("wal", "backups"):
+        first.tasks.inventory.refresh(folder)
     assert health(first).offsite_lacks == f"backups/{FIRST}"
-    first.run(MINUTE)
+    first.run(*MINUTE)
 
     assert names(first) == before
     assert (health(first).offsite_lacks, health(first).offsite_deleted.is_lost) == ("", False)
@@ -107,7 +80,7 @@ def test_an_incremental_backup_first_gets_its_parent_and_the_rest_back(first, st
     complete_segment(first)
     first.back_up(SECOND, 4, parent=FIRST)
 
-    first.run(MINUTE)
+    first.run(*MINUTE)
 
     assert {*before} < {*names(first)}
     assert [(each.id, each.intact) for each in first.lines()[0].repository.backups] == [(FIRST, True), (SECOND, True)]
@@ -125,12 +98,12 @@ def test_a_new_segment_first_gets_the_earlier_ones_back(first, store):
 @pytest.mark.parametrize("entries", ["000004-*", "00000[5-9]-*", "*"], ids=["middle", "end", "all"])
 def test_an_idle_cluster_mends_its_journal_and_keeps_its_lineage(first, store, entries):
     delete(first, store, f"/journal/*/{entries}")
-    look = 'touch -d @1000 "$state/announced" && copy_wal'
+    first.age("announced")
     if entries == "*":
-        first.run(f'! {{ {look}; }} && test -f "$state/lost"')
+        assert (first.fails("copy_wal"), first.tasks.session.is_lost) == ("files of the store were deleted", True)
         first.start()
     else:
-        first.run(look)
+        first.run("copy_wal")
     assert health(first).offsite_deleted.path == "journal"
     assert [each.name for each in first.lines()] == ["original"]
     first.assert_wal_is_stored()
@@ -141,14 +114,15 @@ def test_objects_missing_in_both_places_are_reported_and_replaced(first, store, 
     delete(first, store, f"/{gone}{{,.gz,/*}}")
     subprocess.run(("rm", "-r", first.home / gone), check=True)
 
-    first.run(f"{SIX_HOURS} && {MINUTE}")
+    first.age(*SIX_HOURS)
+    first.run(*MINUTE)
 
     found = health(first)
     assert (bool(found.offsite_lacks), found.offsite_deleted.is_lost) == (True, True)
     assert {*(first.home / "offsite.unmendable").read_text().split()} == {FIRST}
     complete_segment(first)
     first.back_up(SECOND, 4)
-    first.run(MINUTE)
+    first.run(*MINUTE)
     assert health(first).offsite_lacks == ""
 
 
@@ -156,7 +130,7 @@ def test_a_damaged_backup_of_the_repository_is_not_uploaded(first):
     complete_segment(first)
     first.back_up(SECOND, 4)
     first.put(f"backups/{SECOND}/base.tar.gz", "dama")
-    first.run(MINUTE)
+    first.run(*MINUTE)
     assert not any(SECOND in name for name in names(first))
     assert (first.home / "offsite.unmendable").read_text() == f"{SECOND}\n"
 
@@ -164,32 +138,34 @@ def test_a_damaged_backup_of_the_repository_is_not_uploaded(first):
 def test_expired_objects_are_no_loss(first, store):
     complete_segment(first)
     first.back_up(SECOND, 4)
-    first.run(MINUTE)
+    first.run(*MINUTE)
     shutil.rmtree(first.home / "backups" / FIRST)
     for name in (f"backups/{FIRST}.info", f"wal/{segment(1)}"):
         (first.home / name).unlink()
     delete(first, store, f"/{{backups/{FIRST}**,wal/{segment(1)}*}}")
-    first.run(f"{SIX_HOURS} && {MINUTE}")
+    first.age(*SIX_HOURS)
+    first.run(*MINUTE)
     assert (health(first).offsite_lacks, health(first).offsite_deleted) == ("", None)
 
 
 def test_uploads_to_the_former_store_do_not_count(first, store):
     first.environment["HAOP_STORE"] = f"{BUCKET}/other"
-    first.start("true")
+    first.start(())
     assert [name for name in ("copied", "backups", "deleted") if (first.home / f"offsite.{name}").exists()] == []
 
 
-def test_first_upload_has_its_newest_backup_before_the_older_ones_and_a_position_after_all_wal(unstarted):
-    made, needs = unstarted, f"repository={{}}; . {ROOT}/templates/backup/store_needs.sh; print_stored_backup"
+def test_first_upload_has_its_newest_backup_before_the_older_ones_and_a_position_after_all_wal(machine):
+    made, needs = machine(), f"repository={{}}; . {ROOT}/templates/backup/store_needs.sh; print_stored_backup"
 
     def stored_backup():
         return subprocess.check_output(("sh", "-ec", needs.format(made.home)), text=True).split()[1:]
 
     made.back_up(SECOND, 2)
     made.put(f"wal/{segment(3)}.partial", wal(100))
-    made.start("refresh_listing wal")
+    made.start(()).tasks.inventory.refresh("wal")
     assert (stored_backup(), made.read("reached", "original")) == ([], "")
-    made.run(f"copy_changes && id={SECOND} && copy_backup")
+    made.run("copy_changes")
+    made.tasks.backups.upload_one(SECOND)
     assert (stored_backup(), made.read("reached", "original").split()[0]) == ([SECOND], segment(3))
 
 
@@ -197,36 +173,40 @@ def test_a_day_with_a_commit_each_minute_stays_within_6000_requests(first, store
     """Each kind of minute runs once, and counts as often as a day has it. Each upload is deleted on a later day."""
     content, counts = (first.home / f"wal/{segment(3)}.partial").read_bytes().rstrip(b"\0"), Counter()
 
-    def minute(name, times, step="true"):
+    def minute(name, times, *expired):
         nonlocal content
         for partial in first.home.glob("wal/*.partial"):
             first.put(f"wal/{partial.name}", content := content + b"commit")
-        sent = methods(store, first, f'touch "$state/watched" && {step} && {MINUTE}')
+        first.timers.mark("watched")
+        first.age(*expired)
+        sent = methods(store, first, *MINUTE)
         counts[name] = times * (len(sent) + sent.count("PUT") - counts["commit"] // 1440)
 
     minute("commit", 1440)
-    minute("other writers", 720, 'touch -d @1000 "$state/watched"')
-    minute("content", 8, 'touch -d @1000 "$state/sound"')
-    minute("listings", 4, 'touch -d @1000 "$state"/listed.*')
+    minute("other writers", 720, "watched")
+    minute("content", 8, "sound")
+    minute("listings", 4, "listed")
     complete_segment(first)
     first.put(f"wal/{segment(4)}.partial", content)
     minute("segment", 24)
     first.back_up(THIRD, 2, parent=FIRST)
-    minute("backup and pruning", 1, 'rm "$state"/pruned.*')
+    minute("backup and pruning", 1, "pruned")
     print(dict(counts), counts.total())
     assert min(counts.values()) > 0
     assert counts.total() <= 6000 - 24 * 28  # with a snapshot of the files each hour
 
 
-def test_idle_minutes_read_no_listing_and_miss_no_change(first, store):
-    idle_minutes = " && ".join([MINUTE] * 4)
-    first.run(idle_minutes)
-    first.run(f'(sort() {{ : >"$state/sorted"; }} && {MINUTE} && test ! -e "$state/sorted")')
+def test_idle_minutes_read_no_listing_and_miss_no_change(first, store, monkeypatch):
+    idle_minutes = MINUTE * 4
+    first.run(*idle_minutes)
+    with monkeypatch.context() as patched:
+        patched.delattr(Folder, "wal")
+        first.run(*MINUTE)
 
     def uploads_after(change):
-        first.run(idle_minutes)
+        first.run(*idle_minutes)
         change()
-        return methods(store, first, MINUTE).count("PUT")
+        return methods(store, first, *MINUTE).count("PUT")
 
     partial = f"wal/{segment(3)}.partial"
     assert uploads_after(lambda: first.put(partial, (first.home / partial).read_bytes().rstrip(b"\0") + b"more")) == 1
@@ -235,5 +215,5 @@ def test_idle_minutes_read_no_listing_and_miss_no_change(first, store):
     assert uploads_after(lambda: first.put("../secrets/configuration.json", '{"haop.TOML": ""}')) == 1
     assert uploads_after(lambda: first.put(f"backups/{FIRST}.keep", "")) == 1
     assert uploads_after(lambda: first.put(f"abandoned/{SECOND}-lost/{segment(9)}", wal(10))) == 1
-    assert uploads_after(lambda: first.run(f"rclone delete closed:wal --include '{segment(2)}*' && {SIX_HOURS}")) > 1
+    assert uploads_after(lambda: (delete(first, store, f"/wal/{segment(2)}*"), first.age(*SIX_HOURS))) > 1
     first.assert_wal_is_stored()

@@ -1,22 +1,22 @@
-"""The offsite script with rclone and an S3 mock, one pass at a time, on a repository of made-up files."""
+"""The offsite service with rclone and an S3 mock, one pass at a time, on a repository of made-up files."""
 
 import os
 import re
 import shutil
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
 
-from haop.backup.repository import active_lineages
-from tests.backup.offsite_shell import (
-    FIRST,
-    SECOND,
-    SIZE,
-    machine,
-    methods,
-    segment,
-    store,
-    wal,
-)
+import pytest
+
+from haop.backup.repository import active_lineages, parse_lineages
+from haop.backup.store.rules import journal
+from haop.backup.store.rules.objects import WAL
+from haop.backup.store.worker import description, pruning
+from haop.backup.store.worker.rclone import Rclone
+from haop.errors import HaopError
+from tests.backup.made_up import FIRST, SECOND, SIZE, segment, wal
+from tests.backup.offsite_machine import machine, methods, store
 from tests.backup.store import BUCKET, CAP_EXCEEDED
 
 __all__ = ["machine", "store"]  # fixtures
@@ -28,13 +28,13 @@ def test_upload_records_up_to_when_the_archive_was_complete(machine):
     assert (first.home / "offsite.complete").read_text() == "1767225700.5\n"
 
 
-def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store):
+def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store, monkeypatch):
     store.locked = True
     first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(300_000)
     first.put(partial, content[:100_000])
     first.put("points", "0/200010 1 one 1\n")
     first.start()
-    assert methods(store, first, "copy_wal && copy_backups && copy_metadata") == []
+    assert methods(store, first, "copy_wal", "copy_backups", "copy_metadata") == []
 
     first.put(partial, content[:101_000])
     assert methods(store, first, "copy_wal") == ["GET", "PUT"]
@@ -46,14 +46,17 @@ def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store):
     first.put("points", "0/200010 1 two 1\n")
     for step in ("copy_wal", "copy_metadata"):
         store.lost_answers = 1
-        first.run(f"! {step} && {step}")
+        first.fails(step)
+        first.run(step)
     first.put(partial, content[:150_000] + b"other WAL after a crash")
     first.run("copy_wal")
     first.assert_wal_is_stored()
 
     first.put(partial, content)
     first.start()
-    first.run('batch_size=3 && rm "$state/announced" && copy_wal')  # an idle cluster begins a batch
+    monkeypatch.setattr(journal, "BATCH_SIZE", 3)
+    first.age("announced")
+    first.run("copy_wal")  # an idle cluster begins a batch
     first.assert_wal_is_stored()
     (line,) = first.lines()
     assert ([point.name for point in line.repository.points], store.overwrites) == (["two"], [])
@@ -80,47 +83,64 @@ def test_lost_and_abandoned_wal_is_replaced_without_a_deletion(machine, store):
     (first.home / f"wal/{segment(3)}.partial").unlink()
     abandon(SECOND, 2)
     first.put(f"wal/{segment(1, timeline=2)}.partial", wal(10))
-    first.run("copy_wal && copy_backups")
+    first.run("copy_wal", "copy_backups")
     first.assert_wal_is_stored()
     assert (first.folder / "fetched/abandoned" / SECOND / segment(2)).exists()
     assert store.overwrites == []
 
 
-def test_older_wal_and_backups_do_not_delay_new_wal(machine, store):
+def test_older_wal_and_backups_do_not_delay_new_wal(machine, store, capfd):
     first = machine()
     first.put(f"wal/{segment(2)}", wal(10))
     first.back_up(SECOND, 3)
     first.put(f"wal/{segment(4)}.partial", wal(10))
-    first.start("copy_changes")
+    first.start(["copy_changes"])
     assert {*first.lines()[0].repository.segments} == {(1, 3), (1, 4)}
     store.lost_answers = 1
-    first.run("! copy_backups && copy_backups")
-    assert (re.findall(r"copied backup (\S+)", first.log), store.overwrites) == ([SECOND, FIRST], [])
+    first.fails("copy_backups")
+    first.run("copy_backups")
+    assert (re.findall(r"copied backup (\S+)", capfd.readouterr().out), store.overwrites) == ([SECOND, FIRST], [])
     first.assert_wal_is_stored()
 
 
-def test_deletions_are_tried_once_and_never_by_a_rehearsal(machine, store):
-    first = machine().start("batch_size=1 && copy_changes && copy_backups")
+def test_deletions_are_tried_once_and_never_by_a_rehearsal(machine, store, monkeypatch, capfd):
+    monkeypatch.setattr(journal, "BATCH_SIZE", 1)
+    first = machine().start()
     first.put(f"wal/{segment(3)}.partial", wal(10))
-    first.run('copy_wal && rm "$state/announced" && copy_wal && batch_size=360')
+    first.run("copy_wal")
+    first.age("announced")
+    first.run("copy_wal")
+    monkeypatch.undo()
     first.back_up(SECOND, 2)
     expired = [path for path in first.home.rglob("*") if path.is_file() and re.search(f"{FIRST}|0001$", str(path))]
     names = (str(path.relative_to(first.home)).replace(segment(1), f"{segment(1)}.gz") for path in expired)
     first.put("offsite.removed", "".join(f"{name}\n" for name in names))
     for path in expired:
         path.unlink()
-    relist = 'rm "$state"/listed.* && copy_wal && copy_metadata && copy_backups'
-    daily = methods(store, first, " && ".join([relist] * 4))
+    daily = []
+    for _ in range(4):
+        first.age("listed")
+        daily += methods(store, first, "copy_wal", "copy_metadata", "copy_backups")
     time.sleep(2)  # longer than HAOP_KEEP
-    prune = 'rm -f "$state"/pruned.* && prune_store'
-    assert methods(store, first, f"(HAOP_REHEARSAL=yes && {prune})") == []
+
+    def prune(*, after_a_week=False, is_rehearsal=False):
+        if after_a_week:
+            os.utime(first.home / "offsite.undeletable", (1000, 1000))
+        first.age("pruned")
+        session = first.tasks.session
+        store.requests.clear()
+        session = replace(session, settings=replace(session.settings, is_rehearsal=is_rehearsal))
+        pruning.prune_lineage(session, first.tasks.inventory)
+        return [method for method, _, _ in store.requests]
+
+    assert prune(is_rehearsal=True) == []
     store.locked = True
-    assert methods(store, first, f"{prune} && {prune}").count("DELETE") == 1
-    first.run(f'touch -d @1000 "$refusal" && {prune}')
-    assert first.log.count("refuses deletions") == 1
+    assert [*prune(), *prune()].count("DELETE") == 1
+    prune(after_a_week=True)
+    assert capfd.readouterr().out.count("refuses deletions") == 1
 
     store.locked = False
-    daily += methods(store, first, f'touch -d @1000 "$refusal" && {prune}')
+    daily += prune(after_a_week=True)
     assert daily.count("DELETE") > len(expired)  # also the first batch
     assert len(daily) <= 100
     for version in store.bucket.object_versions.all():
@@ -140,7 +160,7 @@ def test_a_former_history_is_completed_and_expires(machine, store):
         first.put(name, f"{text}\n")
     first.back_up(SECOND, 1)
     first.put(f"backups/{SECOND}/PG_VERSION", wal(300_000))  # a plain backup is uploaded in parts
-    former, present = first.start("copy_changes && copy_backups && copy_former").lines()
+    former, present = first.start(["copy_changes", "copy_backups", "copy_former"]).lines()
     assert (bool(former.repository.ended), {*former.repository.segments}) == (True, {(1, 1), (1, 2)})
     assert ([each.id for each in present.repository.backups], present.split, store.overwrites) == ([SECOND], False, [])
     assert not (first.home / "offsite.rival").exists()
@@ -160,7 +180,8 @@ def test_a_clone_leaves_the_line_and_does_not_end_it(machine, store):
     shutil.copy(first.home / "offsite.line", clone.home)
     clone.start()
     first.put(f"wal/{segment(2)}.partial", wal(10))
-    first.run('! copy_wal && test -f "$state/lost"')
+    assert first.fails("copy_wal") == "another cluster writes to the lineage original of the store"
+    assert first.tasks.session.is_lost
     before = store.contents(f"{BUCKET}/shop")
     lines = active_lineages(first.start().lines())
     assert [(each.split, len(each.repository.segments)) for each in lines] == [(False, 1), (True, 2)]
@@ -185,17 +206,19 @@ def test_idle_clusters_notice_each_other_and_a_dead_key(machine, store):
     (production,) = active_lineages(new.start().lines())
     assert not (new.home / "offsite.rival").exists()
 
-    look = 'touch -d @1000 "$state/watched" && copy_changes'
-    old.run(look)
-    new.run(look)
+    look = ("hurry", "copy_changes")
+    old.run(*look)
+    new.run(*look)
     assert [(each.home / "offsite.rival").read_text().split()[1] for each in (old, new)] == [
         production.name,
         "original",
     ]
     assert len(active_lineages(new.lines())) == 2
-    assert methods(store, new, f"{look} && {look}") == ["GET", "GET"]
+    assert methods(store, new, *look, *look) == ["GET", "GET"]
     store.fault = 403
-    new.run(f"! {{ {look}; }} && ! copy_changes")
+    new.run("hurry")
+    for _ in range(2):
+        new.fails("copy_changes")
 
 
 def test_overwritten_objects_are_read_as_of_an_earlier_time(machine, store):
@@ -208,7 +231,9 @@ def test_overwritten_objects_are_read_as_of_an_earlier_time(machine, store):
         each.put(Body=b"junk")
     assert "--store-as-of" in first.read("list", code=78)
     first.assert_wal_is_stored("at", before)
-    first.run('touch -d @1000 "$state/sound" && ! copy_changes && test -f "$state/lost"')
+    first.age("sound")
+    assert "were overwritten" in first.fails("copy_changes")
+    assert first.tasks.session.is_lost
     damaged, new = first.start().lines()
     assert (damaged.damaged, new.damaged, new.split) == (True, False, True)
     first.assert_wal_is_stored(line=new.name)
@@ -216,10 +241,10 @@ def test_overwritten_objects_are_read_as_of_an_earlier_time(machine, store):
 
 def test_a_locked_store_without_versions_is_read_without_later_objects(machine, store):
     store.locked = True
-    first = machine().start("copy_wal")
+    first = machine().start(["copy_wal"])
     before = datetime.now(UTC).isoformat()
     time.sleep(1)  # the store's times are whole seconds
-    first.run("stored_files wal | withdraw wal")
+    first.tasks.inventory.withdraw(WAL, first.tasks.inventory[WAL].files)
     first.assert_wal_is_stored("at", before)
 
 
@@ -227,7 +252,7 @@ def test_a_deleted_piece_is_replaced(machine, store):
     first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(1000)
     first.put(partial, content[:200])
     first.put(f"{partial}.gz", "left by a killed backup service")
-    first.start("copy_wal")
+    first.start(["copy_wal"])
     piece = store.requests[-1][1].partition("?")[0].removeprefix(f"/{BUCKET}/")
     (first.home / f"{partial}.gz").unlink()
     for length in (400, 600, 800):
@@ -258,6 +283,26 @@ def test_backblazes_cap_is_not_taken_for_a_wrong_key(machine, store):
     assert "has reached a cap; raise it" in first.read("list", code=78)
 
 
-def test_the_delay_doubles_after_each_failure(machine):
-    first = machine().start("for n in 1 2 3 4 5 6 99; do retry_delay copy_changes $n; done")
-    assert first.log.split() == ["4", "8", "16", "32", "64", "128", "128"]
+@pytest.mark.parametrize("is_pruned", [True, False], ids=["pruned meanwhile", "still listed"])
+def test_an_object_that_cannot_be_fetched_is_an_error_only_if_it_is_still_listed(
+    machine, store, monkeypatch, is_pruned
+):
+    first = machine()
+    first.back_up(SECOND, 2)
+    rclone, download, gone = first.start().rclone, Rclone.download, f"backups/{FIRST}.info"
+    store.locked = True  # It then lists no versions.
+
+    def download_all_but_one(self, folder, paths, target):
+        if is_pruned and gone in paths:
+            store.locked = False
+            rclone.delete_one(gone)
+            store.locked = True
+        download(self, folder, [path for path in paths if path != gone], target)
+
+    monkeypatch.setattr(Rclone, "download", download_all_but_one)
+    if is_pruned:
+        (line,) = parse_lineages(description.describe(rclone, first.folder, first.folder))
+        assert [backup.id for backup in line.repository.backups] == [SECOND]
+    else:
+        with pytest.raises(HaopError, match=f"lists {gone}, and does not give it"):
+            description.describe(rclone, first.folder, first.folder)

@@ -3,17 +3,26 @@
 import json
 import os
 import re
-import subprocess
 import time
+from unittest.mock import Mock
 
 import pytest
 
 from haop.backup.config import Archive
 from haop.backup.service import BackupService
+from haop.backup.store.rules.objects import Listed
+from haop.backup.store.worker.folder import Folder
+from haop.backup.store.worker.inventory import Inventory
+from haop.backup.store.worker.pruning import prune_lineage
+from haop.backup.store.worker.session import Session
+from haop.backup.store.worker.settings import Settings
+from haop.backup.store.worker.timers import Timers
 from haop.core.cluster import Cluster
 from haop.core.project import load_folder
 from haop.model.config.table import Table
+from haop.system.clock import SYSTEM_CLOCK
 from tests import support
+from tests.backup.made_up import FIRST, SECOND, Machine
 from tests.backup.support import archived, repository, take_backup, with_repository
 
 
@@ -61,21 +70,26 @@ def test_salvage_remove_refuses_an_age_that_may_be_months(folder, haop):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize(("keep", "ages"), [("6m", []), ("6min", ["360s", "720s"])])
-def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
-    """Runs the script's `prune_store` with the service's environment and an rclone stub that prints its arguments."""
+@pytest.mark.parametrize(("keep", "deleted"), [("6m", []), ("6min", [f"backups/{FIRST}.info"])])
+def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, deleted):
+    """Prunes with the service's environment, and a store that lists one object of seven minutes."""
     made = support.make_project(folder / "shop")
     env = made.project.root / ".env"
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")
     cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
-    (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
-    functions = cluster.stack()["offsite.sh"].partition("# --- The commands.")[0]
-    script = f'{functions}\nstate=. here=closed:\nrclone() {{ echo "$@" >&3; }}\nprune_store 3>&1'
-    environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
-    done = subprocess.run(
-        ("sh", "-euc", script), cwd=folder, env=environment, capture_output=True, text=True, check=True
-    )
-    assert re.findall(r"(?m)^lsf .*--min-age (\S+)", done.stdout) == ages
+    machine = Machine(folder / "machine", "", HAOP_KEEP=cluster.services()["offsite"].environment["HAOP_KEEP"])
+    machine.put_backup(SECOND, 1)
+    machine.put("offsite.removed", f"backups/{FIRST}.info\n")
+    stored_at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() - 420))
+    rclone = Mock(names=lambda *_: [], sizes=lambda *_: {}, store=Mock(sftp=None))
+    rclone.objects.return_value = [Listed(f"backups/{FIRST}.info", 1, stored_at)]
+    settings, timers = Settings.from_variables(machine.environment), Timers(SYSTEM_CLOCK)
+    session = Session(settings=settings, rclone=rclone, folder=Folder(machine.home), work=folder, timers=timers)
+    inventory = Inventory(session)
+    for name in ("wal", "backups"):
+        inventory.refresh(name)
+    prune_lineage(session, inventory)
+    assert [call.args[0] for call in rclone.delete_one.call_args_list] == deleted
 
 
 def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):

@@ -2,15 +2,19 @@
 
 import os
 import re
+import subprocess
 import textwrap
-from contextlib import ExitStack
-from types import SimpleNamespace
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import psutil
 import pytest
 
+from haop.backup.store.worker.wal import OldWal
+from haop.errors import HaopError
 from haop.system.waiting import wait_until
-from tests.backup.offsite_shell import FIRST, SECOND, SIZE, THIRD, Machine, segment, wal
+from tests.backup.made_up import FIRST, SECOND, SIZE, THIRD, segment, wal
+from tests.backup.offsite_machine import ServiceMachine
 from tests.backup.sftp import server  # noqa: F401 - a fixture
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
@@ -30,10 +34,9 @@ def machine(request, server, folder, monkeypatch):  # noqa: F811
         "HAOP_SFTP": re.sub("[@:]", " ", server),
         "HAOP_HOST_KEYS": " ".join((folder / "host.pub").read_text().split()[:2]),
     }
-    with ExitStack() as stack:
-        made = Machine(folder / "machine", SimpleNamespace(url=""), stack, **variables)
-        made.put("../secrets/key", (folder / "user").read_text())
-        yield made
+    made = ServiceMachine(folder / "machine", "", **variables)
+    made.put("../secrets/key", (folder / "user").read_text())
+    return made
 
 
 def objects(folder):
@@ -52,10 +55,10 @@ def test_store_with_leftovers_of_rclone_is_read_also_without_haop(machine, folde
         f"backups/{FIRST}/base.tar.gz.wexifol3",
         f"backups/{SECOND}.info.part.1f2e3d4c",
         f"abandoned/{SECOND}/{segment(8)}.partial.1f2e3d4c",
-        f"journal/$batch/000099{entry}-{segment(2)}-900.gz.part.1f2e3d4c",
+        f"journal/{machine.tasks.writer.end.batch}/000099{entry}-{segment(2)}-900.gz.part.1f2e3d4c",
         f"journal/9999999999/000001{entry}-{segment(2)}-0.gz.part.1f2e3d4c",
     ):
-        machine.run(f'rclone copyto "$repository/wal/{segment(1)}" "closed:{name}.partial"')
+        machine.rclone.run("copyto", str(machine.home / "wal" / segment(1)), f"closed:{name}.partial")
     for path in objects(folder) - before:
         os.truncate(path, 100_000)
 
@@ -66,7 +69,9 @@ def test_store_with_leftovers_of_rclone_is_read_also_without_haop(machine, folde
 
     recipe = re.search(r"(?ms)^    batch=.*?^    done\n", (CHECKOUT / "templates/backup/readme.sh").read_text())[0]
     machine.put("../recipe.sh", textwrap.dedent(recipe))
-    machine.run("(mkdir by-hand && cd by-hand && LINE=closed: sh -eu ../recipe.sh)")
+    (machine.folder / "by-hand").mkdir()
+    environment = {"PATH": os.environ["PATH"], "LINE": "closed:", **machine.rclone.variables}
+    subprocess.run(("sh", "-eu", "../recipe.sh"), cwd=machine.folder / "by-hand", env=environment, check=True)
     found = {path.name: path.read_bytes() for path in (machine.folder / "by-hand").rglob("*.partial")}
     assert found == {path.name: path.read_bytes() for path in machine.home.rglob("*.partial")}
 
@@ -77,21 +82,25 @@ def test_store_with_leftovers_of_rclone_is_read_also_without_haop(machine, folde
     assert (line.name, [each.id for each in line.repository.backups]) == ("original", [FIRST, SECOND])
 
 
-def kill_upload(machine, folder, step):
-    before = objects(folder)
-    machine.run(f"{{ (export RCLONE_BWLIMIT=50k; {step}) & echo $! >uploader; }}")
-    wait_until(
-        lambda: any(path.stat().st_size > 1000 for path in objects(folder) - before if path.exists()),
-        deadline=60,
-        waiting_for="a part of the file",
-    )
-    for process in psutil.Process(int((machine.folder / "uploader").read_text())).children(recursive=True):
-        process.kill()
-    machine.run("wait")
+def kill_upload(machine, folder, upload):
+    before, usual = objects(folder), machine.rclone
+    machine.tasks.session.rclone = usual.configured(BWLIMIT="50k")
+    with ThreadPoolExecutor(1) as pool:
+        uploading = pool.submit(upload)
+        wait_until(
+            lambda: any(path.stat().st_size > 1000 for path in objects(folder) - before if path.exists()),
+            deadline=60,
+            waiting_for="a part of the file",
+        )
+        for process in psutil.Process().children():
+            if process.name() == "rclone":
+                process.kill()
+    assert isinstance(uploading.exception(), HaopError)
+    machine.tasks.session.rclone = usual
 
 
 @pytest.mark.parametrize(
-    ("machine", "copied"),  # these two files go through `upload_each`
+    ("machine", "copied"),  # these two files go through `upload_folder`
     [("installed", f"abandoned/{SECOND}/{segment(9)}.zst"), ("image", f"backups/{SECOND}/base.tar.gz")],
     indirect=["machine"],
     ids=["installed", "image"],
@@ -110,9 +119,10 @@ def test_killed_uploads_give_a_restore_no_part_of_a_file_and_are_completed(machi
         machine.put(name, content)
     machine.put(f"wal/{segment(2)}", wal(SIZE - 100))
 
-    kill_upload(machine, folder, f"id={SECOND} && copy_backup" if SECOND in backups else "copy_abandoned_wal")
-    kill_upload(machine, folder, f"id={THIRD} && copy_backup")
-    kill_upload(machine, folder, "copy_wal")
+    upload_backup, old_wal = machine.tasks.backups.upload_one, OldWal(machine.tasks.session, machine.tasks.inventory)
+    kill_upload(machine, folder, partial(upload_backup, SECOND) if SECOND in backups else partial(old_wal.upload, ""))
+    kill_upload(machine, folder, partial(upload_backup, THIRD))
+    kill_upload(machine, folder, partial(machine.run, "copy_wal"))
 
     for command in (("fetch", "original", segment(0), FIRST), ("fetch_rest", "original", segment(0))):
         machine.read(*command)
@@ -120,8 +130,7 @@ def test_killed_uploads_give_a_restore_no_part_of_a_file_and_are_completed(machi
 
     machine.start().read("fetch", "original", segment(0), *backups)
     assert [name for name in (copied, piped) if (fetched / name).read_bytes() != content] == []
-    machine.run("rclone lsf -R --files-only closed: >stored")
-    stored = (machine.folder / "stored").read_text().split()
+    stored = machine.rclone.names("", "--recursive", "--files-only")
     assert [name for name in stored if ".part" in name] == []
     assert sorted(name for name in stored if name.startswith("wal/")) == [f"wal/{segment(n)}.gz" for n in (1, 2)]
     machine.assert_wal_is_stored()

@@ -1,13 +1,17 @@
 """The images that a test host needs."""
 
+from contextlib import closing
 from functools import cache
 
+from haop.backup import store_program
+from haop.clients.docker.daemon import Docker
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped
 from tests.applications.installation import HERE
 from tests.core.compose.stacks import docker
 
 IMAGE = "postgres:18"
+RCLONE = "rclone/rclone:1"
 
 
 @cache
@@ -19,3 +23,10 @@ def images():
     docker("build", "--force-rm", "--tag", tags[1], "--build-arg", f"BASE={IMAGE}", str(endpoint))
     docker("build", "--force-rm", "--tag", tags[2], str(HERE / "miniflux"))
     return [IMAGE, *tags]
+
+
+def offsite_images():
+    """The image of the offsite service, and that of rclone, in which the releases run their service."""
+    engine = Docker()
+    with closing(engine.client):
+        return [store_program.provide_image(engine, RCLONE, print), RCLONE]

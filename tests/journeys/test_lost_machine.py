@@ -15,8 +15,8 @@ from tests.conftest import require_hosts
 from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
-from tests.journeys.images import images
-from tests.journeys.offsite_service import LOOK_FOR_WRITERS
+from tests.journeys.images import images, offsite_images
+from tests.journeys.offsite_service import END_PAUSES
 from tests.journeys.site import COMPOSE_FILE, sql
 from tests.monitoring.receiver import Receiver
 from tests.polling import poll
@@ -68,7 +68,7 @@ def test_recovery_file_brings_the_application_back(folder):
 def two_users():
     """Yield a user on each of two hosts. Their names, numbers and folders differ."""
     require_hosts()
-    with lab.hosts(2, [*images(), "rclone/rclone:1"], BOOT) as hosts:
+    with lab.hosts(2, [*images(), *offsite_images()], BOOT) as hosts:
         shells = Account(hosts[0], "anna", 1000, "news"), Account(hosts[1], "ben", 1001, "stacks/reader")
         for shell in shells:
             shell.create()
@@ -193,7 +193,7 @@ def return_the_old_machine(old, new):
 
 
 def has_second_writer(shell):
-    shell.attempt("docker", "exec", f"{CLUSTER}-offsite-1", "sh", "-c", LOOK_FOR_WRITERS)
+    shell.attempt("docker", "exec", f"{CLUSTER}-offsite-1", "sh", "-c", END_PAUSES)
     return "offsite-second-writer" in {each["code"] for each in shell.status().get("findings", ())}
 
 

@@ -15,7 +15,7 @@ from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.forge import CLUSTER, COMPOSE_FILE, Forge, build_gitea, sql
-from tests.journeys.images import images
+from tests.journeys.images import images, offsite_images
 from tests.journeys.offsite_service import TWO_ROUNDS
 from tests.journeys.owner import Shell
 
@@ -68,7 +68,7 @@ def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
 def gitea_on(count):
     """Yield Gitea on the first host, and each host's user. Each host has only the base of the application's image."""
     require_hosts()
-    with lab.hosts(count, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
+    with lab.hosts(count, [build_gitea(), *images(), *offsite_images()], BOOT) as hosts:
         forge = Forge(hosts)
         shells = [*forge.shells, *(Account(host, "carla", 1002, "stacks/forge") for host in hosts[2:])]
         for shell in shells:

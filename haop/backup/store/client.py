@@ -1,17 +1,19 @@
-"""Runs commands of `offsite.sh` without a project. Nothing of a run lasts on this machine, but a pulled image."""
+"""Runs commands of the store's program without a project. Nothing of a run lasts on this machine, but its image."""
 
 import shlex
 import shutil
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Self
 
+from haop.backup import store_program
 from haop.backup.config import Offsite
-from haop.backup.service import concise_errors
 from haop.backup.store.access import StoreAccess
 from haop.clients.docker import engine, script_container
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project, rendering
-from haop.errors import Refused
-from haop.system import programs
+from haop.errors import CommandFailed, HaopError, Refused
+from haop.system import programs, progress
 
 # The secrets stay in memory where the machine has /dev/shm.
 _PREAMBLE = """set -eu
@@ -27,11 +29,11 @@ export HOME="$folder" HAOP_SECRETS="$folder/secrets" HAOP_REPOSITORY="$folder/re
 
 @dataclass(frozen=True, slots=True)
 class StoreClient:
-    """Reaches a store from a temporary container of rclone's image, or with this machine's rclone."""
+    """Reaches a store from a temporary container of the service's image, or with this machine's rclone."""
 
     access: StoreAccess
     in_container: bool | None = None  # where the offsite service will run; None: unknown
-    image: str | None = None  # None: the default of `[offsite]`
+    image: str | None = None  # of rclone; None: the default of `[offsite]`
     network: str | None = None  # Docker's network of the offsite service, if there is one already
 
     @classmethod
@@ -42,18 +44,25 @@ class StoreClient:
         return cls(access, spec.deployment.in_containers, image=present.image if present else None, network=spec.name)
 
     def run(self, *arguments: str) -> str:
-        """Run a command of `offsite.sh` with an empty repository, and return its output.
+        """Run a command of `worker/__main__.py` with an empty repository, and return its output.
 
         Raises:
             Refused: rclone cannot run where it would reach the store.
-            HaopError: the script failed.
+            HaopError: the command failed.
         """
-        uses_docker = self._uses_docker()
-        script = self._script(arguments, in_container=uses_docker)
-        with concise_errors():
-            if uses_docker:
-                return script_container.run(self.image or str(self.access.offsite.image), script, self.network)
-            return programs.run(("sh", "-s"), stdin=script, timeout=None).stdout
+        uses_docker, script = self._uses_docker(), self._script(arguments)
+        try:
+            if not uses_docker:
+                return programs.run(("sh", "-s"), stdin=script, timeout=None).stdout
+            docker, rclone_image = Docker(), self.image or self.access.offsite.rclone_image
+            with closing(docker.client):
+                image = store_program.provide_image(docker, rclone_image, progress.show)
+            return script_container.run(image, script, self.network)
+        except CommandFailed as error:
+            _, is_own, reason = error.reason.partition("FATAL:  haop: ")
+            if not is_own:
+                raise
+            raise HaopError(reason) from error
 
     def _uses_docker(self) -> bool:
         address = self.access.endpoint or self.access.url
@@ -74,10 +83,11 @@ class StoreClient:
             raise Refused(f"haop needs Docker or rclone to reach the store. {error}", hint=error.hint) from error
         return True
 
-    def _script(self, arguments: tuple[str, ...], *, in_container: bool) -> str:
+    def _script(self, arguments: tuple[str, ...]) -> str:
         """Return the shell's standard input. Its printf is built in, so no process has a secret as an argument."""
         files = {
-            "offsite.sh": rendering.offsite_script(in_container=in_container),
+            "offsite.sh": rendering.offsite_script(),
+            f"secrets/{store_program.FILE}": store_program.text(),
             "secrets/key_id": self.access.key_id,
             "secrets/key": self.access.key,
             "secrets/password": self.access.password,

@@ -5,26 +5,24 @@ from contextlib import closing
 
 from haop.clients.docker import compose, temporary
 from haop.clients.docker.containers import Containers
-from haop.system import programs, progress
+from haop.system import programs
 
 # With an init process, the shell gets the signal of Ctrl-C.
 _OPTIONS = ("--rm", "--interactive", "--init", "--log-driver=none", "--no-healthcheck", "--cap-drop=ALL", "--user=0")
 
 
 def run(image: str, script: str, network: str | None = None) -> str:
-    """Run a script in a container of an image, which is pulled if it is missing, and return the script's output.
+    """Run a script in a container of an image, and return the script's output.
 
     The script is the shell's standard input, so Docker stores and shows nothing of it. The container joins
     `network` if that exists, and else Docker's default network.
 
     Raises:
-        CommandFailed: the pull or the script has failed.
+        CommandFailed: the script has failed.
     """
     name = f"haop-script-{secrets.token_hex(6)}"
     containers = Containers(name, None)
     with closing(containers.client) as client:
-        if not containers.has_image(image):
-            compose.pull(image, None, progress.show)
         joins = [f"--network={network}"] if network and containers.have_networks(network) else []
         argv = (
             "docker",

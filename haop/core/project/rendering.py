@@ -5,6 +5,7 @@
 
 import hashlib
 import json
+import os
 import secrets
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -235,9 +236,9 @@ def restore_files(spec: ClusterSpec) -> dict[str, str]:
     return {"backup.sh": _render("backup.sh", values), **(settings_file if spec.managed_nodes else {})}
 
 
-def offsite_script(*, in_container: bool) -> str:
-    """Render `offsite.sh` for a command that has no project."""
-    return _render("offsite.sh", {"cluster": "", "container": in_container})
+def offsite_script() -> str:
+    """Render `offsite.sh` for a command that has no project. It keeps its files beside the folder of its secrets."""
+    return _render("offsite.sh", {"cluster": "", "container": False})
 
 
 def guard_unit(values: template_values.GuardUnit) -> str:
@@ -383,5 +384,6 @@ def _environment(*, escaping: bool = False) -> "Environment":
         keep_trailing_newline=True,
         autoescape=escaping,  # noqa: S701 - off for shell, TOML and PostgreSQL settings
     )
+    environment.globals["python"] = os.path.realpath(sys.executable)  # for local processes; it needs no library
     environment.filters |= {"yaml": _yaml, "interpolated": json.dumps, "toml": _toml}
     return environment

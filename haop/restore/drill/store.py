@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Self
 
-from haop.backup import choice
+from haop.backup import choice, store_program
 from haop.backup.choice import Target, WalRun
 from haop.backup.config import Offsite
 from haop.backup.repository import Backup, Lineage
@@ -38,6 +38,9 @@ class SandboxStore(OffsiteStore):
         """Open a sandbox that reaches the store. It fetches into the shared folder of the sandbox `beside`."""
         cluster = scratch.cluster
         service = cluster.sidecar(Offsite.name)
+        if scratch.docker:  # Over hosts, the drill may run on another host than the service.
+            rclone_image = cluster.project.spec.sidecars[Offsite.name].image
+            store_program.provide_image(scratch.docker, str(rclone_image), lambda _line: None)
         needs = Needs(
             purpose="fetch" if beside else "store",
             reserve=reserve,
@@ -49,7 +52,8 @@ class SandboxStore(OffsiteStore):
         with scratch.open(needs) as sandbox:
             secrets = {"key_id": access.key_id, "key": access.key, "password": access.password}
             files = {f"{sandbox.own}/secrets/{name}": f"{text}\n" for name, text in secrets.items()}
-            files[f"{sandbox.own}/offsite.sh"] = rendering.offsite_script(in_container=False)
+            files[f"{sandbox.own}/secrets/{store_program.FILE}"] = store_program.text()
+            files[f"{sandbox.own}/offsite.sh"] = rendering.offsite_script()
             sandbox.write({**files, f"{sandbox.own}/state/.keep": ""})
             yield cls(cluster, service, sandbox=sandbox, access=access)
 

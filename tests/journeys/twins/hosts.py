@@ -17,12 +17,12 @@ from haop.guard import config as guard
 from tests.core.compose import current_engine as current
 from tests.core.compose.stacks import build_test_image, docker, try_docker
 from tests.core.hosts import lab
+from tests.journeys.images import offsite_images
 
 POSTGRES = {"glibc": "postgres:18", "musl": "postgres:17-alpine"}
 APPLICATION = "application:1"
 SHIFTED_CLOCK = "postgres:17"  # of tests/images/shifted-clock
 _PULLED = (*POSTGRES.values(), SHIFTED_CLOCK, APPLICATION, PROXY_IMAGE)
-_RCLONE = "rclone/rclone:1"
 # The registry's files, and a disk for each engine. They take minutes to make, so they outlive the process.
 _CACHE = Path("/var/tmp/haop-twins")  # noqa: S108 - on the file system of the hosts, for hard links
 _BOOT = (
@@ -78,7 +78,7 @@ def _fill_cache() -> None:
     with _CACHE.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         musl, shifted, own = build_test_image("musl"), build_test_image("shifted-clock"), _guard_image()
-        images = (POSTGRES["glibc"], musl, shifted, PROXY_IMAGE, _RCLONE, own)
+        images = (POSTGRES["glibc"], musl, shifted, PROXY_IMAGE, *offsite_images(), own)
         sources = docker("image", "inspect", "--format", "{{.Id}}", *images) + own
         stamp = _CACHE / "sources"
         if stamp.exists() and stamp.read_text() == sources:
@@ -122,7 +122,7 @@ def _fill_registry(musl: str, shifted: str) -> None:
 def _make_disk(engine: str, guard_image: str) -> None:
     with lab.empty_hosts(1, _DOCKERD[engine]) as (host,):
         host.start()
-        host.load([guard_image, _RCLONE])
+        host.load([guard_image, *offsite_images()])
         done = shell(host, engine, "\n".join(f"docker pull {image}" for image in _PULLED))
         assert done.returncode == 0, done.stderr
         if engine == "current":

@@ -10,10 +10,10 @@ from haop.core.cluster import Cluster
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID
+from tests.journeys.offsite_service import END_PAUSES
 from tests.steps.protect.stack import HAOP
 
 TWO_BLOCKS = 32 + 2 * (65536 + 16)  # of the cipher: an object that is cut there can still be decrypted
-_END_PAUSES = "cd /tmp/haop && rm -f paused.copy_changes paused.copy_backups"  # as in journeys/offsite_service.py
 
 
 @contextmanager
@@ -69,7 +69,7 @@ def sandboxes(stack):
 
 def await_scheduled(stack, count):
     """Return a stack's reports once it has so many. Until a drill restores, the offsite service does not pause."""
-    wake = ("exec", f"{stack.project.name}-offsite-1", "sh", "-c", _END_PAUSES)
+    wake = ("exec", f"{stack.project.name}-offsite-1", "sh", "-c", END_PAUSES)
 
     def reports():
         running = sandboxes(stack)
