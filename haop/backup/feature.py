@@ -53,9 +53,9 @@ class BackupFeature(Feature):
         """Take a changed password of the offsite store from `.env`, if it opens the store."""
         if Offsite.name not in cluster.project.spec.sidecars:
             return cluster
-        from haop.backup.store import changes  # noqa: PLC0415 - see above
+        from haop.backup.store import hooks  # noqa: PLC0415 - see above
 
-        return changes.with_working_password(cluster, progress)
+        return hooks.with_working_password(cluster, progress)
 
     def before_up(self, cluster: Cluster) -> None:
         """Refuse an unsuitable repository folder, and a new, empty cluster in place of a lost one."""
@@ -100,9 +100,9 @@ class BackupFeature(Feature):
         failed = commands.supersede_chain(cluster, progress)
         if Offsite.name not in cluster.project.spec.sidecars:
             return failed
-        from haop.backup.store import changes  # noqa: PLC0415 - see above
+        from haop.backup.store import hooks  # noqa: PLC0415 - see above
 
-        return (*failed, *changes.verify(cluster, progress))
+        return (*failed, *hooks.verify(cluster, progress))
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
@@ -196,9 +196,9 @@ class BackupFeature(Feature):
         """Return whether the store brings the cluster back. A service that has not answered is not asked again."""
         if Offsite.name not in cluster.project.spec.sidecars:
             return None
-        from haop.backup.store import evidence, verdict  # noqa: PLC0415 - see above
+        from haop.backup.store import hooks  # noqa: PLC0415 - see above
 
-        return verdict.judge(evidence.gather(cluster, status, findings, files_at), SYSTEM_CLOCK.now())
+        return hooks.offsite_verdict(cluster, status, findings, files_at)
 
 
 def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Finding:

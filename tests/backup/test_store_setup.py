@@ -5,7 +5,8 @@ import json
 import pytest
 
 from haop.backup import commands
-from haop.backup.store import recovery_file, setup
+from haop.backup.store import hooks as store_hooks
+from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster
 from haop.core.project import load
 from haop.errors import HaopError
@@ -68,9 +69,9 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
         store.fault = 500
         cluster.runtime.start(cluster.sidecar("offsite"))
         wait_until(lambda: commands.health(cluster).offsite_error, deadline=90, pause=1, waiting_for="the error")
-        monkeypatch.setattr(setup, "_FIRST_COPY_SECONDS", 0)
+        monkeypatch.setattr(store_hooks, "_FIRST_COPY_SECONDS", 0)
         with pytest.raises(HaopError, match="the offsite copy does not"):
-            setup.await_first_copy(cluster, NO_PROGRESS)
+            store_hooks.await_first_copy(cluster, NO_PROGRESS)
     finally:
         support.destroy(Cluster.of(load(root)))
 

@@ -3,24 +3,28 @@
 from collections.abc import Sequence
 from datetime import datetime
 
-from haop.backup.config import Archive, archive_with_files
+from haop.backup.config import archive_with_files
 from haop.backup.records import OffsiteDrill
 from haop.backup.repository import parse_health
 from haop.backup.store import recovery_file
-from haop.backup.store.access import PASSWORD
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.backup.store.verdict import Evidence
-from haop.core.cluster import Cluster
 from haop.core.project import Project
 from haop.errors import HaopError
 from haop.model.finding import Finding, Gap
 from haop.model.status import ClusterStatus
 
 
-def gather(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding], files_at: datetime | None) -> Evidence:
-    """Return the evidence of a cluster with an offsite store. The store itself is not asked."""
-    project, answer = cluster.project, (cluster.backup_answers or {}).get(Archive.name)
-    has_secrets = PASSWORD in cluster.secrets.values  # a monitoring container lacks those of the store
+def gather(
+    project: Project,
+    answer: str | None,
+    status: ClusterStatus,
+    findings: Sequence[Finding],
+    files_at: datetime | None,
+    *,
+    has_secrets: bool,
+) -> Evidence:
+    """Return the evidence of a project with an offsite store. `answer` is the backup service's report, if any."""
     store, drill = _store_and_drill(project, has_secrets=has_secrets)
     return Evidence(
         report=None if answer is None else parse_health(answer.splitlines()),

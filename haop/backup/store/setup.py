@@ -1,34 +1,22 @@
-"""`--offsite`: tests a store, gives it to a project, and waits for the first copy."""
+"""`--offsite`: tests a store, and plans its use. `hooks.py` gives it to the cluster."""
 
 import secrets
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 
-from haop.backup import commands
 from haop.backup.config import Offsite
-from haop.backup.repository import Lineage
-from haop.backup.service import OffsiteStore
 from haop.backup.space import Estimate
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
-from haop.core.cluster import Cluster
-from haop.core.operations import render
-from haop.core.operations.apply import save_edits
-from haop.core.operations.sidecar_restart import restart_sidecars
-from haop.core.project import CONFIG, Edit, Project, toml_text
-from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.core.project import Project
+from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.system.progress import Progress
-from haop.system.waiting import wait_until
 
-_FIRST_COPY_SECONDS = 150.0  # two rounds of the service, and the upload of a small backup
-_NEW_DATABASE_BYTES, _DRILL_DAYS = 30 * 2**20, 30
-_SCHEDULE = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"drill_every": f"{_DRILL_DAYS}d"}))
-_CONSENT = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"include_configuration": True}))
+_NEW_DATABASE_BYTES, DRILL_DAYS = 30 * 2**20, 30
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,7 +77,7 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
     offsite = owner.project.spec.sidecars.get(Offsite.name) if owner.project else None
     chosen = offsite.drill_seconds if isinstance(offsite, Offsite) else None
     return StorePlan(
-        drill_seconds=_DRILL_DAYS * 86400 if chosen is None else chosen,
+        drill_seconds=DRILL_DAYS * 86400 if chosen is None else chosen,
         database_bytes=owner.bytes(),
         access=client.access,
         includes_configuration=not owner.is_over_hosts,
@@ -97,63 +85,6 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         refuses_deletion=refuses_deletion,
         replaces=None if is_present else present.get(STORE),
     )
-
-
-def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
-    """Write the store into `haop.toml`, `.env` and the recovery file, and return the cluster that `up` must apply."""
-    consent = (_CONSENT,) if planned.includes_configuration else ()
-    edited = cluster.edited(*planned.access.edits, *consent)
-    if isinstance(offsite := edited.project.spec.sidecars[Offsite.name], Offsite) and offsite.drill_seconds is None:
-        edited = edited.edited(_SCHEDULE)
-    render.check(edited.project, edited.stack())
-    recovery_file.update(edited.project)
-    recovery_file.save_untested(cluster.project)  # `.env` may have the only password of the present store
-    return save_edits(edited)
-
-
-def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
-    """Wait for a backup in the store. Return False if the store has WAL, while the backup takes longer.
-
-    Raises:
-        HaopError: the service copies nothing.
-    """
-    store = OffsiteStore.of(cluster)
-    if _failure(cluster):  # the store has just passed its test, but the service may pause for minutes
-        restart_sidecars(cluster, [Offsite.name], progress)
-    with progress.step("copy a backup to the offsite store") as report:
-
-        def has_backup() -> bool:
-            health = commands.health(cluster)
-            if health.offsite_error:
-                report(health.offsite_error)
-            if health.offsite_error or not health.offsite_backup:
-                return False
-            # The service's report may be about the store before this one.
-            return any(_can_restore(store, lineage, health.offsite_backup) for lineage in store.lineages())
-
-        try:
-            return wait_until(has_backup, deadline=_FIRST_COPY_SECONDS, pause=1, waiting_for="the offsite copy")
-        except DeadlineExceeded:
-            problem = _failure(cluster)
-        if problem or not store.lineages():
-            raise HaopError(
-                f"the database and its backups work, but the offsite copy does not: {problem or 'the store is empty'}",
-                hint="see why: haop logs --node offsite; then repeat this command",
-            )
-    return False
-
-
-def _failure(cluster: Cluster) -> str | None:
-    """Return the offsite service's present error. The service reports a backlog of WAL in the same way."""
-    error = commands.health(cluster).offsite_error
-    return None if error and error.endswith("left to copy") else error
-
-
-def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
-    """Return whether a lineage has the backup with this ID, and the configuration if the cluster uploads one."""
-    if not any(each.id == backup for each in lineage.repository.backups):
-        return False
-    return bool(store.cluster.project.spec.hosts or store.configuration(lineage))
 
 
 def _run(client: StoreClient, command: str) -> str:

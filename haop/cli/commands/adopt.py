@@ -207,7 +207,7 @@ def _run(
     store: "OffsiteSetup",
     terminal: Terminal,
 ) -> None:
-    from haop.backup.store import changes
+    from haop.backup.store import hooks as store_hooks
     from haop.steps.adoption import request
     from haop.steps.adoption.adopt import execute
     from haop.steps.protect import ladder
@@ -219,7 +219,7 @@ def _run(
         run = ladder.execute if plan.was_protected else execute
         assessment = request.run(root, plan, passwords, terminal, run, before_summary=lambda: store.turn_on(root))
         if store.failed_edits is None:
-            store.failed_edits = changes.failed_edits(assessment)
+            store.failed_edits = store_hooks.failed_edits(assessment)
 
 
 def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:

@@ -10,6 +10,7 @@ from haop.backup import commands, post_restore
 from haop.backup.config import Archive
 from haop.backup.files.feature import task_of
 from haop.backup.store import changes, recovery_file, setup
+from haop.backup.store import hooks as store_hooks
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
 from haop.cli.commands import store_options
 from haop.cli.commands.files_option import FilesSetup
@@ -109,13 +110,13 @@ class OffsiteSetup:
         with folder_in_hints(command_prefix(root)):
             # This second `up` repeats steps that the command has just printed as done.
             with Terminal().step(f"turn on {'the offsite copy' if self.plan else 'the backup of the files'}") as report:
-                self.failed_edits = changes.failed_edits(up.up(self.configure(cluster), Substeps(report)))
+                self.failed_edits = store_hooks.failed_edits(up.up(self.configure(cluster), Substeps(report)))
             self.await_copy(root)
 
     def configure(self, cluster: Cluster) -> Cluster:
         """Write the tested store into a project's files, and return the cluster with it."""
         if self.plan:
-            cluster = setup.configure(cluster, self.plan)
+            cluster = store_hooks.configure(cluster, self.plan)
             self.result = StoreResult(self.plan.access.url, recovery_file.path_of(cluster.project), has_backup=False)
         return self.files.configure(cluster)
 
@@ -131,4 +132,4 @@ class OffsiteSetup:
         cluster, terminal, file = Cluster.of(load(root)), Terminal(), self.result.recovery_file
         with on_interrupt(terminal.remark, lambda: f"the copy goes on; keep this file elsewhere: {file}"):
             post_restore.take_first_backup(cluster, terminal)
-            self.result = StoreResult(self.result.url, file, setup.await_first_copy(cluster, terminal))
+            self.result = StoreResult(self.result.url, file, store_hooks.await_first_copy(cluster, terminal))

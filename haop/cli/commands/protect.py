@@ -165,7 +165,7 @@ def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dr
 
 
 def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSetup", *, as_json: bool) -> None:
-    from haop.backup.store import changes
+    from haop.backup.store import hooks as store_hooks
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_result
     from haop.core.cluster import Cluster
@@ -174,8 +174,8 @@ def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSe
 
     if store.result or store.files.edit:
         cluster = Cluster.of(load(cluster.project.root))
-        failed = changes.failed_edits(assessment) if store.failed_edits is None else store.failed_edits
-        assessment = changes.with_failed_edits(status.observe(cluster), failed)
+        failed = store_hooks.failed_edits(assessment) if store.failed_edits is None else store.failed_edits
+        assessment = store_hooks.with_failed_edits(status.observe(cluster), failed)
     show(with_result(results.protected(cluster, assessment), store.result), as_json)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from haop.backup.store import changes as store_changes
+from haop.backup.store import hooks as store_hooks
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration, status
 from haop.core.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
@@ -371,4 +371,4 @@ def _observed_again(cluster: Cluster, assessment: status.Assessment) -> status.A
     new = status.observe(Cluster.of(desired_configuration.applied_project(cluster.project.root)))
     notes = (each for each in assessment.findings if each.code not in findings.CODES)
     new = replace(new, findings=tuple(dict.fromkeys((*new.findings, *notes))))
-    return store_changes.with_failed_edits(new, store_changes.failed_edits(assessment))
+    return store_hooks.with_failed_edits(new, store_hooks.failed_edits(assessment))

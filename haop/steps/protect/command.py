@@ -14,6 +14,7 @@ from haop.backup.layout import SWITCHING
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.service import BackupService, concise_errors
 from haop.backup.store import changes, recovery_file
+from haop.backup.store import hooks as store_hooks
 from haop.clients.postgres.connection import query
 from haop.clients.postgres.roles import READER
 from haop.core.cluster import Cluster
@@ -98,7 +99,7 @@ def _with_first_backup(
         commands.take(cluster, progress)
     else:
         post_restore.take_first_backup(cluster, progress)
-    return cluster, changes.with_failed_edits(status.observe(cluster), changes.failed_edits(assessment))
+    return cluster, store_hooks.with_failed_edits(status.observe(cluster), store_hooks.failed_edits(assessment))
 
 
 def _has_only_backups_of_cluster(cluster: Cluster) -> bool:
