@@ -1,4 +1,4 @@
-# Everything runs in .venv, which the first command makes. Needs Python 3.11 or newer, make, and the package index.
+# Everything runs in .venv, which the first command makes. Needs Python 3.15 or newer, make, and the package index.
 PYTHON ?= python3
 BIN := .venv/bin
 STAMP := .venv/.installed
@@ -52,10 +52,10 @@ lint: $(STAMP) ## ruff, mypy, import-linter, shellcheck, hadolint
 LOCK := $(BIN)/uv pip compile --quiet --upgrade --universal --generate-hashes --custom-compile-command "make lock"
 lock: $(STAMP) ## Pin by hash what haop and its demo application are installed with, and write the bill of materials anew
 	$(BIN)/pip install --quiet uv cyclonedx-bom
-	$(LOCK) --python-version 3.11 --all-extras pyproject.toml --output-file requirements.txt
-	$(LOCK) --python-version 3.13 compose/web/requirements.in --output-file compose/web/requirements.txt
+	$(LOCK) --python-version 3.15 --all-extras pyproject.toml --output-file requirements.txt
+	$(LOCK) --python-version 3.15 compose/web/requirements.in --output-file compose/web/requirements.txt
 	$(LOCK) --python-version 3.11 compose/patroni/requirements.in --output-file compose/patroni/requirements.txt
-	$(LOCK) --python-version 3.13 compose/monitoring/requirements.in --output-file compose/monitoring/requirements.txt
+	$(LOCK) --python-version 3.15 compose/monitoring/requirements.in --output-file compose/monitoring/requirements.txt
 	$(BIN)/python -m venv --clear --without-pip .venv/.locked
 	$(BIN)/pip --python .venv/.locked/bin/python install --quiet --require-hashes --requirement requirements.txt
 	$(BIN)/cyclonedx-py environment .venv/.locked --pyproject pyproject.toml --output-reproducible --output-file sbom.cdx.json

@@ -141,7 +141,7 @@ class _Peer:
         self._argv = (*argv, str(home / "conf"))
         self._environment = {"HOME": str(home), "PGHOST": endpoint.host, "PGPASSWORD": cluster.accounts.admin.password}
 
-    def _start(self, *words: str, output: int = subprocess.PIPE) -> "subprocess.Popen[str]":
+    def _start(self, *words: str, output: int = subprocess.PIPE) -> subprocess.Popen[str]:
         return _start(self._cluster, (*self._argv, *words), output, **self._environment)
 
     def _run(self, *words: str) -> None:
@@ -262,7 +262,7 @@ def serving(cluster: Cluster, data: Path) -> Iterator[None]:
             server.terminate()
 
 
-def _start(cluster: Cluster, argv: tuple[str, ...], output: int, **environment: str) -> "subprocess.Popen[str]":
+def _start(cluster: Cluster, argv: tuple[str, ...], output: int, **environment: str) -> subprocess.Popen[str]:
     run_as = support.local(cluster).run_as
     user, group, groups = (run_as.uid, run_as.gid, list[int]()) if run_as.switches else (None, None, None)
     return subprocess.Popen(

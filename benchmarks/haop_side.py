@@ -104,7 +104,7 @@ def guard_state(project: Project) -> dict[str, object]:
     """The content of the guard's state file; empty if there is none."""
     try:
         return dict(json.loads((project.dot_haop / "guard" / "state.json").read_text()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -72,7 +72,7 @@ def main() -> None:
 
 @contextmanager
 def _stacks(
-    pythons: Mapping[str, str], store: Store, inbox: "Inbox", *, shares_network: bool
+    pythons: Mapping[str, str], store: Store, inbox: Inbox, *, shares_network: bool
 ) -> Iterator[dict[str, Stack]]:
     """Run a stack for each Python, and protect all but the plain one. Some are made at once: each waits much."""
     contexts = {name: ExitStack() for name in pythons}

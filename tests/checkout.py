@@ -15,7 +15,7 @@ def git(*arguments: str, root: Path = ROOT) -> bytes | None:
         return None
     try:
         return subprocess.run(("git", *arguments), cwd=root, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

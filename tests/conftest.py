@@ -140,8 +140,8 @@ def compose_skip_reason() -> str | None:
         here = support.compose_images()
     except HaopError as problem:
         return problem.message
-    wanted = [*(f"postgres:{major}" for major in MAJORS), "redis:7", "python:3.13-slim"]
-    wanted += ["haop-test-web:latest", "rclone/rclone:1", "python:3.13-slim-trixie"]
+    wanted = [*(f"postgres:{major}" for major in MAJORS), "redis:7", "python:3.15-slim"]
+    wanted += ["haop-test-web:latest", "rclone/rclone:1", "python:3.15-slim-trixie"]
     missing = [image for image in wanted if image not in here]
     return f"no image {' and '.join(missing)} (.ci/docker makes them)" if missing else None
 

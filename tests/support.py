@@ -452,7 +452,7 @@ def sql(
         return cursor.fetchall() if cursor.description is not None else []  # a row may have no columns
 
 
-def connect(cluster: Cluster, node: str, login: Login) -> "psycopg.Connection[tuple[object, ...]]":
+def connect(cluster: Cluster, node: str, login: Login) -> psycopg.Connection[tuple[object, ...]]:
     """A plain connection to one node, as any client would open it; not in haop's own database."""
     if login.database == maintenance.DATABASE:
         login = replace(login, database="postgres")

@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - name: Install system packages
         run: |
           sudo apt-get update
@@ -72,7 +72,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: make --silent upstream | tee --append "$GITHUB_STEP_SUMMARY"
         env:
           IMAGES: ${{ matrix.images }}

@@ -21,7 +21,7 @@ from tests.core.compose.current_engine import REGISTRY, UNPACKED
 from tests.journeys.images import IMAGE
 from tests.journeys.owner import Shell
 
-_PYTHON, _WITH_PACKAGES = "python:3.13-slim-trixie", "haop-test-guard-base"
+_PYTHON, _WITH_PACKAGES = "python:3.15-slim-trixie", "haop-test-guard-base"
 _DOCKERFILE = f"""
 FROM {_PYTHON} AS download
 COPY requirements.txt /

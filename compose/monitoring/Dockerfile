@@ -1,6 +1,6 @@
 # The libraries of haop's guard and notifier; for [monitoring] also Prometheus, with postgres_exporter for existing dashboards.
-# The tag names Debian's release: a machine may have an older python:3.13-slim of Debian 12, whose restic 0.14 is too old.
-FROM python:3.13-slim-trixie
+# The tag names Debian's release: python:3.15-slim may be of another one, and Debian 12's restic 0.14 is too old.
+FROM python:3.15-slim-trixie
 COPY requirements.txt /opt/haop/
 RUN pip install --no-cache-dir --require-hashes --requirement /opt/haop/requirements.txt && install -d -o 9090 -g 9090 /data
 # Each release changes this line, so that neither the tag nor the build cache keeps Debian's fixes out.

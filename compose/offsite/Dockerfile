@@ -9,7 +9,7 @@ USER 0
 RUN mkdir /found && cp "$(command -v rclone)" /found/rclone && { cat /etc/ssl/certs/ca-certificates.crt >/found/trusted || true; }
 
 # The guard's image has the same base, so a machine pulls it once.
-FROM python:3.13-slim-trixie
+FROM python:3.15-slim-trixie
 COPY --from=rclone /found/rclone /usr/local/bin/
 COPY --from=rclone /found/trusted /etc/ssl/certs/rclone-image.pem
 # The base has no bytecode, and each temporary container would compile these modules again.

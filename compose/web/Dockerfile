@@ -1,5 +1,5 @@
 # The demo application. It gets haop's code, with the Django kit, as a file of the stack.
-FROM python:3.13-slim
+FROM python:3.15-slim
 ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=/dev/shm/code
 WORKDIR /app
 COPY requirements.txt ./

@@ -22,8 +22,9 @@ In the Patroni image (compose/patroni/Dockerfile):
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
-The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
-programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `wal_saver`,
+The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries, and Debian's
+Python, from 3.11 on. So these programs import no other part of haop; and haop imports
+only `transport`, `votes`, `pause_timer`, `wal_saver`,
 `commit_settings`, `maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
 `haop up` replaces the containers of an older release one by one, while the others keep running. So these stay the same:

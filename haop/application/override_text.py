@@ -70,7 +70,7 @@ def port(text: str) -> int:
     try:
         yaml = YamlText(_missing_parent(text) + text)
         return int(yaml_compose.read_entry(yaml, (*_adopted_service(yaml), "environment"), _PORT))
-    except (YamlError, ValueError):
+    except YamlError, ValueError:
         return _DEFAULT_PORT
 
 

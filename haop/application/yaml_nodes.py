@@ -27,13 +27,13 @@ class Node:
     value: str = ""  # of an alias: the anchor's name
     tag: str | None = None
     is_flow: bool = False  # written in brackets or braces
-    children: list["Node"] = field(default_factory=list)
-    key: "Node | None" = None  # only in a mapping
-    parent: "Node | None" = None
-    target: "Node | None" = None  # of an alias, unless its anchor is outside the text
+    children: list[Node] = field(default_factory=list)
+    key: Node | None = None  # only in a mapping
+    parent: Node | None = None
+    target: Node | None = None  # of an alias, unless its anchor is outside the text
 
     @property
-    def resolved(self) -> "Node":
+    def resolved(self) -> Node:
         """The anchored node if this node is an alias, else this node."""
         return self.target or self
 
@@ -47,7 +47,7 @@ class Node:
         """Whether all entries are known, which they are not if they come from an anchor outside the text."""
         return self.resolved.kind != "alias" and all(each.is_complete for each in self._merged())
 
-    def entries(self) -> dict[str | int, "Node"]:
+    def entries(self) -> dict[str | int, Node]:
         """Return a sequence's items by index, or a mapping's values by key, including the merged keys."""
         merged = {key: node for each in reversed(self._merged()) for key, node in each.entries().items()}
         return merged | {node.key.text if node.key else at: node for at, node in enumerate(self.resolved.children)}
@@ -58,7 +58,7 @@ class Node:
         children = [each.data() for each in self.children]
         return self.key and self.key.data(), self.kind, self.tag, self.value, has_anchor, children
 
-    def _merged(self) -> list["Node"]:
+    def _merged(self) -> list[Node]:
         values = (each.resolved for each in self.resolved.children if each.key and each.key.text == _MERGE)
         return [each for value in values for each in (value.children if value.kind == "sequence" else [value])]
 
@@ -79,7 +79,7 @@ def parse(text: str) -> Node:
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise YamlError(f"its line {line} is not valid YAML") from None
-    except (yaml.YAMLError, ValueError, OverflowError):
+    except yaml.YAMLError, ValueError, OverflowError:
         raise YamlError("it has a character that YAML does not allow") from None
     anchors: dict[str, Node] = {}
     return Node("sequence", 0, len(text), children=[_node(event, events, anchors, 0) for event in events])

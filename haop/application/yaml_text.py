@@ -6,11 +6,10 @@ Each edit is made twice, in the text and in the parsed tree. The new text is par
 import json
 import re
 from contextlib import suppress
-from typing import TypeAlias
 
 from haop.application.yaml_nodes import Node, YamlError, parse
 
-KeyPath: TypeAlias = tuple[str | int, ...]  # the index of a document, then keys and indexes
+type KeyPath = tuple[str | int, ...]  # the index of a document, then keys and indexes
 
 _GAP = r"(?:\s|#.*\n)*"
 _ANCHOR_AND_TAG = re.compile(rf"(?:[&!]\S*{_GAP})*")

@@ -76,7 +76,7 @@ class Scan:
     damaged: str | None = None
 
     @classmethod
-    def parse(cls, lines: Iterable[str]) -> "Scan":
+    def parse(cls, lines: Iterable[str]) -> Scan:
         """Parse the output of `backup.sh scan`, which has a name and a value on each line."""
         found = dict(line.split() for line in lines)
         stop, later, end = (Lsn.parse(found[name]) if name in found else None for name in ("stop", "later", "end"))

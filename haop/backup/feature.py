@@ -260,7 +260,7 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
 FEATURE = BackupFeature()
 
 
-def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
+def _without_stale_times(found: Health, promoted_at: datetime) -> Health:
     """Return the status without the newest backup's time, and without an offsite upload before the promotion.
 
     Those times are from this machine's last turn as the source, and so are backups that do not reach the present.
@@ -301,7 +301,7 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
 
 
 def assess(
-    found: "Health",
+    found: Health,
     now: datetime,
     *,
     has_primary: bool,
@@ -409,7 +409,7 @@ def assess(
         )
 
 
-def _second_writers(found: "Health", now: datetime) -> Iterator[Finding]:
+def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
     if found.conflict:
         yield Finding(
             code="backup-second-writer",

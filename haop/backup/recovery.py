@@ -245,7 +245,7 @@ class Recovery:
             hint = f"to restore what comes before that ({self.choice.reached}), repeat the command with --accept-loss"
             raise Refused(f"cannot restore {self.route.title}: {problems}", hint=hint)
 
-    def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes, None, None]:
+    def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes]:
         """Recover a backup into a separate data directory, and yield the script's output.
 
         Falls back to an older backup if one is damaged, or cannot be combined with its parents.

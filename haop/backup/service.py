@@ -128,7 +128,7 @@ class BackupService:
 
     def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a command of `backup.sh` outside the running service, and yield its output."""
         return self.cluster.runtime.run_isolated(
             self._service_for(arguments), (*self.subrepository, *arguments), listen, node=node

@@ -51,7 +51,7 @@ def build_arguments(rclone_image: str) -> dict[str, str]:
     return {"RCLONE": rclone_image}
 
 
-def provide_image(docker: "Docker", rclone_image: str, report: Callable[[str], None]) -> str:
+def provide_image(docker: Docker, rclone_image: str, report: Callable[[str], None]) -> str:
     """Build the service's image if an engine lacks it, and return its tag."""
     from haop.clients.docker import compose  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 

@@ -153,7 +153,7 @@ def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *,
         raise Degraded(f"{pages.failed} of {pages.requested} page requests failed; the first: {pages.problem}")
 
 
-def _print_summary(pages: "Pages") -> None:
+def _print_summary(pages: Pages) -> None:
     show(
         f"\n{pages.requested} page requests during the drill; {pages.failed} failed, the slowest took "
         f"{pages.slowest_seconds:.2f} s"

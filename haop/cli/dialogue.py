@@ -105,14 +105,14 @@ def _yes(question: str, *, default: bool = False) -> bool:
     return command_lock.ask(lambda: typer.confirm(question, default=default, err=True))
 
 
-def warn_of_variables(project: "Project") -> None:
+def warn_of_variables(project: Project) -> None:
     """Warn of `${NAME}` in `.env`, before a command makes that text a password or sends a message to it."""
     for finding in project.unexpanded_variables():
         Terminal().warn(finding.message, finding.hint)
 
 
 @contextmanager
-def warning_if_interrupted(project: "Project") -> Iterator[None]:
+def warning_if_interrupted(project: Project) -> Iterator[None]:
     """Warn of an unrepaired fault after the block, with -q too: the operator must know that the cluster is broken."""
     from haop.core.project import intent
 

@@ -37,7 +37,7 @@ def open_cluster(
     replacing: bool = False,
     reads: Reads = Reads.APPLIED,
     locks_as: Policy | None = None,
-) -> "Cluster":
+) -> Cluster:
     """Return the cluster of the project that contains the working folder.
 
     Args:
@@ -89,7 +89,7 @@ def open_cluster(
     return cluster
 
 
-def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> "Project":
+def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> Project:
     """Return the project that contains the working folder.
 
     Args:
@@ -144,7 +144,7 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
             _warn_of_differences(ctx, project)
 
 
-def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfiguration":
+def _read(root: Path, reads: Reads, *, has_data: bool = True) -> DesiredConfiguration:
     from haop.core.operations import desired_configuration
 
     opened = desired_configuration.applied_project(root)
@@ -159,7 +159,7 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfigu
     return desired_configuration.read(opened, has_data=has_data)
 
 
-def _check_for_copied_folder(ctx: typer.Context, cluster: "Cluster") -> Path | None:
+def _check_for_copied_folder(ctx: typer.Context, cluster: Cluster) -> Path | None:
     """Refuse or warn in a copied folder. Return the cluster's project folder, if the command needs to know it."""
     policy = _policy(ctx)
     if not policy.concerns_copied_folder(ctx.params):
@@ -172,7 +172,7 @@ def _check_for_copied_folder(ctx: typer.Context, cluster: "Cluster") -> Path | N
     return project_folder
 
 
-def _has_lost_its_nodes(project: "Project") -> bool:
+def _has_lost_its_nodes(project: Project) -> bool:
     from haop.core.cluster import Cluster
     from haop.model.service import State
 
@@ -180,7 +180,7 @@ def _has_lost_its_nodes(project: "Project") -> bool:
     return all(runtime.state(node.name).state in {State.ABSENT, State.UNKNOWN} for node in project.spec.nodes)
 
 
-def _provide_stack(cluster: "Cluster") -> None:
+def _provide_stack(cluster: Cluster) -> None:
     """Render `stack/` again if the cluster is down, and its folder differs from the applied configuration.
 
     After `haop down`, Compose creates each container from `stack/` once a command needs it.
@@ -198,7 +198,7 @@ def _provide_stack(cluster: "Cluster") -> None:
         render.refresh(cluster, Terminal())
 
 
-def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
+def _warn_of_differences(ctx: typer.Context, project: Project) -> None:
     """Warn once for each command of edits that are not applied: the operator may expect them to count."""
     from haop.cli.output.console import warn
     from haop.core.operations import desired_configuration
@@ -210,7 +210,7 @@ def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
             warn(finding.message, unfinished.usable_hint(project, finding.hint))
 
 
-def _warn_of_broken_folder(project: "Project") -> None:
+def _warn_of_broken_folder(project: Project) -> None:
     from haop.core.operations import desired_configuration
 
     if error := desired_configuration.problem(project):
@@ -220,7 +220,7 @@ def _warn_of_broken_folder(project: "Project") -> None:
         warn(f"{error.message}; this command uses the configuration {applied_to}", error.hint)
 
 
-def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None:
+def _announce(wanted: DesiredConfiguration, *, ends_with_status: bool) -> None:
     from haop.cli.dialogue import Terminal
 
     terminal = Terminal()
@@ -233,7 +233,7 @@ def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None
             terminal.warn(finding.message, finding.hint)
 
 
-def _require_allowed(ctx: typer.Context, project: "Project", changing: str | None, locking: Policy | None) -> None:
+def _require_allowed(ctx: typer.Context, project: Project, changing: str | None, locking: Policy | None) -> None:
     from haop.core.project import unfinished
 
     command, policy = changing or str(ctx.info_name), _policy(ctx)
@@ -262,7 +262,7 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
         )
 
 
-def _require_cluster_if_needed(ctx: typer.Context, project: "Project") -> None:
+def _require_cluster_if_needed(ctx: typer.Context, project: Project) -> None:
     if (container := project.spec.container) and "protected container" not in _policy(ctx).also_on:
         raise Refused(container.needs_cluster(f"haop {_command(ctx)}"))
 

@@ -1,6 +1,7 @@
 """Shared by the commands: options, and the folder in which they run."""
 
 import os
+import stat
 from pathlib import Path
 from typing import Annotated, cast
 
@@ -8,6 +9,7 @@ import typer
 from typer.models import ArgumentInfo, OptionInfo
 
 from haop.errors import Refused
+from haop.system.files import file_type
 
 JsonOption = Annotated[bool, typer.Option("--json", help="Print only JSON on standard output.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
@@ -64,7 +66,7 @@ def folder(ctx: typer.Context) -> Path:
     """
     path: Path = ctx.find_root().obj
     try:
-        exists = path.is_dir()
+        exists = stat.S_ISDIR(file_type(path))
     except OSError as error:
         raise Refused(f"cannot read {path}: {error.strerror}") from error
     if not exists:

@@ -5,21 +5,21 @@ No field has a default, so the author of a command decides each one.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 if TYPE_CHECKING:
     from haop.core.engines.base import LockNeeds
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-Place: TypeAlias = Literal["follower", "protected container"]
-InCopiedFolder: TypeAlias = Literal[
+type Place = Literal["follower", "protected container"]
+type InCopiedFolder = Literal[
     "runs",
     "warns",  # that it uses the original's nodes
     "checks nodes",  # it starts nodes: it warns, and is refused if those would be a second cluster
     "checks configuration",  # it applies the folder: it is also refused if that drops a node or expires backups
 ]
-Trait: TypeAlias = Literal[
+type Trait = Literal[
     "creates state directory",  # so it finds out by itself whether the cluster can have one
     "ends with status",  # which prints the findings about the folder
     "erases origins",  # it replaces the containers or files that show from where an earlier release has run
@@ -62,7 +62,7 @@ class Policy:
     """
 
     also_on: tuple[Place, ...]
-    lock: "LockNeeds | None"
+    lock: LockNeeds | None
     destroys: bool | When
     in_copied_folder: InCopiedFolder
     traits: tuple[Trait, ...]
@@ -72,7 +72,7 @@ class Policy:
         return function
 
     @staticmethod
-    def of(function: Any) -> "Policy":
+    def of(function: Any) -> Policy:
         """Return the policy of a command's function or callback. A command without one is a bug."""
         policy: Policy = function.policy
         return policy

@@ -13,7 +13,7 @@ def screen_width(stream: IO[str] | None) -> int | None:
     """
     try:
         width = os.get_terminal_size(stream.fileno()).columns if stream else 0
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     chosen = os.environ.get("COLUMNS", "")  # rich obeys it, too
     return (int(chosen) if width and chosen.isdecimal() else width) or None

@@ -31,7 +31,7 @@ _ASCII = str.maketrans("·–—…→←↑↓✓✗─│├└▁▂▃▄▅
 _TERMINALS = tuple(stream for stream in (0, 1, 2) if os.isatty(stream))
 
 
-def set_verbosity(ctx: "typer.Context", *, quiet: bool, verbose: bool) -> None:
+def set_verbosity(ctx: typer.Context, *, quiet: bool, verbose: bool) -> None:
     """Make the command print only results and errors, or log every action as well."""
     if quiet:
         from haop.cli.output.console import ERR

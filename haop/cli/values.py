@@ -25,7 +25,7 @@ def duration(option: str, text: str) -> float:
         raise Refused(f"{option}: {error}") from error
 
 
-def moment(option: str, text: str, *, ages: bool = False) -> "datetime":
+def moment(option: str, text: str, *, ages: bool = False) -> datetime:
     """Return the value of an option that is a moment.
 
     Prints it to standard error, so that the user sees what was understood.

@@ -92,7 +92,7 @@ def _check_all(deadline: float) -> Health:
     return Health(servers=servers, redis=redis, single=single)
 
 
-def _check_servers(deadline: float) -> "dict[str, Future[Server]]":
+def _check_servers(deadline: float) -> dict[str, Future[Server]]:
     parameters = {alias: _parameters(alias) for alias in (DEFAULT, REPLICA)}
     addresses = dict.fromkeys(address for alias in parameters.values() for address in route_of(alias).hosts)
     check = partial(_check_server, parameters[DEFAULT], deadline)
@@ -148,7 +148,7 @@ def _cache_answers(alias: str) -> bool:
     return True
 
 
-def _in_a_thread(work: Callable[[], T]) -> "Future[T]":
+def _in_a_thread[T](work: Callable[[], T]) -> Future[T]:
     """Run `work` in a daemon thread, which does not delay the exit of the process."""
     result: Future[T] = Future()
 

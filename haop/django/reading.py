@@ -1,7 +1,7 @@
 """Chooses the database for a read: before it is sent, and again if its server is lost."""
 
 from collections.abc import Collection
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from django.core.exceptions import SynchronousOnlyOperation
 from django.db import connections
@@ -14,7 +14,6 @@ from haop.django.outages import ConnectionDenied, RouteDown, sqlstate
 from haop.django.routes import ANY, Route
 from haop.django.scope import asks_replica, scope
 
-M = TypeVar("M", bound=Model)
 REPLICA_HINT = "from_replica"  # for the router
 
 _CURRENT_POSITION = "SELECT pg_current_wal_insert_lsn()"
@@ -46,7 +45,7 @@ def alias_for(*, asked: bool) -> str | None:
     return DEFAULT
 
 
-def from_replica(queryset: "QuerySet[M]") -> "QuerySet[M]":
+def from_replica[M: Model](queryset: QuerySet[M]) -> QuerySet[M]:
     """The same queryset, read from a standby if it has all writes of this client, else from the primary.
 
     The choice is made when the queryset reads. Querysets of other databases are not changed.
@@ -73,7 +72,7 @@ def may_use_replica() -> bool:
                 if _is_the_only_standby(primary.route, replica.route):
                     client.written = None
                 return True
-    except (Error, SynchronousOnlyOperation):  # a coroutine cannot run this query
+    except Error, SynchronousOnlyOperation:  # a coroutine cannot run this query
         return False
     if primary.route.down and conf.falls_back() and not client.wrote:
         client.stale = True

@@ -10,9 +10,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-F = TypeVar("F", bound=Callable[..., Any])
 UNKNOWN = "unknown"  # in the cookie, instead of a position: the primary failed before it could report one
 
 
@@ -110,7 +109,7 @@ def use_replica() -> Iterator[None]:
         _ASKS.reset(token)
 
 
-def reads_from_replica(view: F) -> F:
+def reads_from_replica[F: Callable[..., Any]](view: F) -> F:
     """Decorator: the view and its template read from a standby. For sync and async views.
 
     For the method of a class, use Django's `method_decorator`.

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from django.contrib.auth.decorators import login_not_required
 from django.db import connections
@@ -18,10 +18,9 @@ from haop.django.probing import PROBER
 from haop.django.routes import host_and_port
 
 _CODES = {"healthy": 200, "degraded": 200, "unavailable": 503}
-V = TypeVar("V", bound=Callable[[HttpRequest], HttpResponse])
 
 
-def _probe(view: V) -> V:
+def _probe[V: Callable[[HttpRequest], HttpResponse]](view: V) -> V:
     """Decorator: a probe needs no login, and opens no transaction."""
     probe: V = login_not_required(require_safe(never_cache(view)))
     for alias in (DEFAULT, REPLICA):

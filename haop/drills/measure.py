@@ -184,7 +184,7 @@ def acknowledged_per_bucket(ledger: Ledger, *, start: float, end: float, buckets
 
 def _longest_gap(ledger: Ledger) -> float | None:
     ended = sorted(ended for log in ledger.writers for _, ended in log.successes(surviving=True))
-    return max(map(sub, [*ended[1:], max(ledger.ended_at, ended[-1])], ended)) if ended else None
+    return max(map(sub, [*ended[1:], max(ledger.ended_at, ended[-1])], ended, strict=False)) if ended else None
 
 
 def _read_recovery(readers: Sequence[Log], fault_at: float) -> float | None:

@@ -104,7 +104,7 @@ class Suite:
         return tuple(report for each in self.series for report in each.reports)
 
     @property
-    def subject(self) -> "Report | Series | Suite":
+    def subject(self) -> Report | Series | Suite:
         """The object to display: the only report, the only series, or the whole suite."""
         only = self.series[0] if len(self.series) == 1 else None
         if not only or self.unavailable:

@@ -93,7 +93,7 @@ class Pages:
                 try:
                     document = json.loads(client.request("GET", self._url(self._spec.health)).body)
                     address = document["details"]["routes"]["default"]["connected_to"]
-                except (ConnectionFailed, ValueError, KeyError, TypeError, RecursionError):
+                except ConnectionFailed, ValueError, KeyError, TypeError, RecursionError:
                     continue
                 if isinstance(address, str):
                     self._ledger.write_targets.append(WriteTarget(time.monotonic(), address))

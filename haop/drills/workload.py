@@ -214,13 +214,13 @@ class Workload:
             finally:
                 self._ledger.ended_at = time.monotonic()
 
-    def _open_through_endpoint(self, endpoint: Endpoint, timeout: float = STATEMENT_SECONDS) -> "_Client":
+    def _open_through_endpoint(self, endpoint: Endpoint, timeout: float = STATEMENT_SECONDS) -> _Client:
         """Connect through the endpoint as "localhost": the certificates do not list container addresses."""
         return self._open((Endpoint("localhost", endpoint.port),), "any", timeout, hostaddr=endpoint.host)
 
     def _open(
         self, order: tuple[Endpoint, ...], session: str, timeout: float = STATEMENT_SECONDS, hostaddr: str | None = None
-    ) -> "_Client":
+    ) -> _Client:
         connection = open_connection(
             order,
             self._login,
@@ -235,8 +235,8 @@ class Workload:
     def _repeat(
         self,
         log: Log,
-        connect: "Callable[[], _Client]",
-        request: "Callable[[_Client, int], _Answer]",
+        connect: Callable[[], _Client],
+        request: Callable[[_Client, int], _Answer],
         *,
         reconnects: bool = False,
         pause: float = 0.0,
@@ -271,7 +271,7 @@ class Workload:
                 self._stop.wait(pause)
         _close(client)
 
-    def _transact(self, client: "_Client", number: int) -> "_Answer":
+    def _transact(self, client: _Client, number: int) -> _Answer:
         lists = lists_of(number)
         first, second, *_ = client.execute(queries.transaction(number, lists))
         self._ledger.read[number] = {
@@ -279,7 +279,7 @@ class Workload:
         }
         return _answer(second)
 
-    def _run_script(self, client: "_Client", _: int) -> "_Answer":
+    def _run_script(self, client: _Client, _: int) -> _Answer:
         client.run(self._script)
         return None, 0
 

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed, HaopError, Refused
@@ -13,7 +13,7 @@ from haop.system import privileges
 from haop.system.programs import run
 from haop.system.progress import Progress
 
-Starter: TypeAlias = Literal["docker", "systemd", "cron"]
+type Starter = Literal["docker", "systemd", "cron"]
 
 LINGER = "sudo loginctl enable-linger $USER"
 _REINSTALL = "haop guard uninstall && haop guard install"

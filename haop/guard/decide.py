@@ -21,7 +21,7 @@ the one unfenced node with a primary's data. If all such nodes are fenced, or th
 """
 
 from dataclasses import dataclass
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from haop.guard.observations import CRASH_LOOP_SECONDS, Miss, Node, View
 from haop.model.server import Role
@@ -101,7 +101,7 @@ class KillIntruder:
     why: str
 
 
-Decision: TypeAlias = KillIntruder | FailOver | Repair | CleanUp | Reinstate
+type Decision = KillIntruder | FailOver | Repair | CleanUp | Reinstate
 
 
 def decide(view: View, now: float) -> Decision | None:

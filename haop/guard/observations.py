@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 
 from haop.core.engines.base import SETTLED_SECONDS
 from haop.model.lsn import Lsn
@@ -121,7 +121,7 @@ class CleanupDone:
     timeline: int
 
 
-Observation: TypeAlias = (
+type Observation = (
     Answer
     | ClientAccepted
     | Miss
@@ -198,7 +198,7 @@ class View:
     watched_since: float = field(default=-math.inf)  # silence before that is no evidence
 
     @classmethod
-    def of(cls, names: Iterable[str], now: float, *, has_second_route: bool = False) -> "View":
+    def of(cls, names: Iterable[str], now: float, *, has_second_route: bool = False) -> View:
         """Return a view without observations."""
         nodes = {name: Node(name=name) for name in names}
         return cls(nodes=nodes, began=now, watched_since=now, has_second_route=has_second_route)
@@ -211,13 +211,13 @@ class View:
         sources = [each for each in nodes if each.role is not Role.STANDBY or now - each.streamed > _FRESH_SECONDS]
         return [each.role for each in sources] == [Role.PRIMARY]
 
-    def with_pause(self, busy: str | None, now: float) -> "View":
+    def with_pause(self, busy: str | None, now: float) -> View:
         """Return the same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
         if busy == self.busy:
             return self
         return replace(self if busy else _reset_evidence(self, now), busy=busy)
 
-    def with_claims(self, claimed: frozenset[str], now: float) -> "View":
+    def with_claims(self, claimed: frozenset[str], now: float) -> View:
         """Return the same view, in which commands are changing these nodes.
 
         When a claim ends, the node is inspected again.
@@ -232,7 +232,7 @@ class View:
                 nodes[name] = replace(node, is_claimed=False, inspection=None, returned=now)
         return replace(self, nodes=nodes)
 
-    def after_drill(self) -> "View":
+    def after_drill(self) -> View:
         """Return the same view without the crashes and attempts that a drill caused: they are not a crash loop."""
         nodes = {name: replace(node, crashes=(), attempts=()) for name, node in self.nodes.items()}
         return replace(self, nodes=nodes, failures=())
@@ -260,14 +260,14 @@ class WalPosition:
             return cls(
                 str(document["node"]), str(document["system"]), int(document["timeline"]), Lsn.parse(document["lsn"])
             )
-        except (TypeError, KeyError, ValueError):
+        except TypeError, KeyError, ValueError:
             return None
 
     @property
     def document(self) -> Mapping[str, Any]:
         return {"node": self.node, "system": self.system, "timeline": self.timeline, "lsn": str(self.lsn)}
 
-    def lost_since(self, before: "WalPosition | None") -> str | None:
+    def lost_since(self, before: WalPosition | None) -> str | None:
         """Return a description of the WAL that the primary has lost, or None. A promotion starts another timeline.
 
         >>> before = WalPosition("db1", "7", 2, Lsn(48))

@@ -74,7 +74,7 @@ class Probes:
         self._second_route: dict[str, threading.Thread] = {}  # the last attempt for each node
         self._blocked: set[str] = set()  # nodes that have just answered only by the second route
 
-    def drain(self, seconds: float) -> "Iterator[Observation]":
+    def drain(self, seconds: float) -> Iterator[Observation]:
         """Yield the queued observations in order, after waiting up to `seconds` for one that wakes the guard."""
         self._wakeup.wait(seconds)
         self._wakeup.clear()
@@ -85,11 +85,11 @@ class Probes:
         """Make the next `drain` return at once."""
         self._wakeup.set()
 
-    def unconfirmed_seconds(self, primary: str) -> "Mapping[str, float]":
+    def unconfirmed_seconds(self, primary: str) -> Mapping[str, float]:
         """Return for each standby the seconds for which it has not confirmed the WAL of `primary`."""
         return self._progress[primary].unconfirmed_seconds if primary in self._progress else {}
 
-    def reason(self, event: "Exit") -> str:
+    def reason(self, event: Exit) -> str:
         """Return the latest reason that the runtime has reported for this exit."""
         return self._reasons.get((event.service, event.at), event.how)
 

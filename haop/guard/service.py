@@ -1,7 +1,6 @@
 """The guard's container, as commands see it."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from haop.core.cluster import Cluster
 from haop.core.project import guard_hold
@@ -11,8 +10,6 @@ from haop.guard.config import STOP_SECONDS, GuardService
 from haop.model.config.sections import NOTIFY_URLS, PROGRAM
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
-
-T = TypeVar("T")
 
 NAME = GuardService.name
 LOG_HINT = f"haop logs --node {NAME}"
@@ -47,7 +44,7 @@ def replace_outdated(cluster: Cluster, progress: Progress) -> None:
             cluster.runtime.start(services[NAME])
 
 
-def start(cluster: Cluster, started: Callable[[], T | None]) -> T:
+def start[T](cluster: Cluster, started: Callable[[], T | None]) -> T:
     """Start the container, and wait until `started` has a result.
 
     Raises:

@@ -55,7 +55,7 @@ def convert_configuration(project: Project) -> None:
     path = project.root / CONFIG
     try:
         changes = configuration.convert(reading.parse_as_written(reading.read_text(path)))
-    except (OSError, ValueError):  # The command reports a missing or broken file itself.
+    except OSError, ValueError:  # The command reports a missing or broken file itself.
         return
     if changes:
         original = _keep_original(project, path)
@@ -125,7 +125,7 @@ def _stored_json(project: Project, record: Record[Any]) -> Any:
     """Return a record's JSON as it is stored; None if it is missing or damaged, which its reader reports."""
     try:
         return json.loads(record.path(project).read_bytes())
-    except (FileNotFoundError, IsADirectoryError, RecursionError, ValueError):
+    except FileNotFoundError, IsADirectoryError, RecursionError, ValueError:
         return None
 
 

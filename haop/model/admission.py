@@ -7,7 +7,6 @@ import ipaddress
 import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
-from typing import TypeAlias
 
 from haop.model.config.hosts import HostsSpec, is_address
 
@@ -25,7 +24,7 @@ class Entry:
     version: int = 1
 
 
-Admitted: TypeAlias = Mapping[str, Entry]
+type Admitted = Mapping[str, Entry]
 
 
 def configured_networks(hosts_spec: HostsSpec) -> tuple[str, ...]:

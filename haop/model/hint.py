@@ -18,11 +18,9 @@ Released versions have stored these texts, and haop reads them again, so their w
 import re
 import shlex
 from collections.abc import Iterable
-from typing import Literal, Self, TypeAlias
+from typing import Literal, Self
 
-Command: TypeAlias = Literal[
-    "adopt", "drill", "failover", "rebuild", "rejoin", "restart", "restore", "switchover", "up"
-]
+type Command = Literal["adopt", "drill", "failover", "rebuild", "rejoin", "restart", "restore", "switchover", "up"]
 # Not "haop adopt again", which means the operator's own command.
 _PROJECT_COMMAND = re.compile(
     r"(?<![\w/.-])haop (?=(?:adopt|psql) --|(?:backup|doctor|down|failover|follow|guard|logs|move|notify|rebuild"
@@ -49,10 +47,10 @@ class Hint(str):
         hint.commands = frozenset(commands).union(*map(commands_of, includes))
         return hint
 
-    def __add__(self, other: str) -> "Hint":
+    def __add__(self, other: str) -> Hint:
         return Hint(f"{self}{other}", includes=[self, other])
 
-    def __radd__(self, other: str) -> "Hint":
+    def __radd__(self, other: str) -> Hint:
         return Hint(f"{other}{self}", includes=[other, self])
 
 

@@ -27,7 +27,7 @@ class History:
         """The position at which its timeline forked from the previous one."""
         return self.forks[-1].at if self.forks else Lsn(0)
 
-    def reached(self) -> "History":
+    def reached(self) -> History:
         """Return this history without the timelines that begin after the end of its WAL.
 
         A standby learns of a timeline before it has that timeline's WAL.
@@ -39,7 +39,7 @@ class History:
             return self
         return History(self.forks[-1].timeline, self.end, self.forks[:-1]).reached()
 
-    def is_unrelated(self, other: "History") -> bool:
+    def is_unrelated(self, other: History) -> bool:
         """Return whether neither timeline is in the history of the other; False if a history file is missing."""
         older, newer = sorted((self, other), key=lambda history: history.timeline)
         if not newer.forks:
@@ -49,12 +49,12 @@ class History:
         past = tuple(fork for fork in newer.forks if fork.timeline < older.timeline)
         return bool(older.forks) and older.forks != past
 
-    def is_rival(self, other: "History") -> bool:
+    def is_rival(self, other: History) -> bool:
         """Return whether two promotions gave different timelines the same number: each may have the last writes."""
         one, another = self.reached(), other.reached()
         return one.timeline == another.timeline and one.is_unrelated(another)
 
-    def is_behind(self, other: "History") -> bool:
+    def is_behind(self, other: History) -> bool:
         return compare(self, other) < 0
 
     def __str__(self) -> str:

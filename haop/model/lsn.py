@@ -48,7 +48,7 @@ class Lsn:
         number, per_log = self.position // size, 2**32 // size
         return f"{timeline:08X}{number // per_log:08X}{number % per_log:08X}"
 
-    def __sub__(self, other: "Lsn") -> int:
+    def __sub__(self, other: Lsn) -> int:
         return self.position - other.position
 
     def __str__(self) -> str:

@@ -70,7 +70,7 @@ def parse_moment(text: str, now: datetime, *, ages: bool = False) -> datetime:
     """
     try:
         moment = _read(_LOG_TEXT.sub("", " ".join(text.split())), now, ages=ages).astimezone(UTC)
-    except (OverflowError, OSError):
+    except OverflowError, OSError:
         moment = None
     if not moment or moment.year not in _YEARS:
         raise ValueError(f"{text!r} is too far from today")

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
-from typing import TypeAlias
 
 from haop.errors import Degraded, HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
@@ -76,7 +75,7 @@ class Unreachable:
         return "pg_hba.conf" in self.reason
 
 
-NodeStatus: TypeAlias = Reachable | Unreachable
+type NodeStatus = Reachable | Unreachable
 
 
 @dataclass(frozen=True, slots=True)

@@ -149,7 +149,7 @@ def _view(can_alert: Callable[[], bool]) -> program.View:
     return pages.Pages(hosts.sampler(_SECRETS, _STATE))
 
 
-def _election() -> "Election | None":
+def _election() -> Election | None:
     if _SOCKET.parent.is_dir():
         return None
     from haop.monitoring import hosts  # noqa: PLC0415 - see above

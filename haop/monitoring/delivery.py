@@ -146,7 +146,7 @@ def _post(url: str, message: Message) -> bool:
         with requests.post(url, json=document, auth=login, timeout=_SECONDS, stream=True) as answer:
             # Most redirections turn the request into a GET without the message.
             return answer.status_code // 100 == 2 and answer.request.method == "POST"
-    except (requests.RequestException, ValueError):  # its text may contain the URL, a secret
+    except requests.RequestException, ValueError:  # its text may contain the URL, a secret
         return False
 
 

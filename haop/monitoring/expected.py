@@ -31,10 +31,10 @@ class Expected:
     outage: bool = False  # writes fail
     rebuilding: bool = False  # the standbys, the backups and the other services have yet to take their new roles
 
-    def __or__(self, other: "Expected") -> "Expected":
+    def __or__(self, other: Expected) -> Expected:
         return Expected(outage=self.outage or other.outage, rebuilding=self.rebuilding or other.rebuilding)
 
-    def after(self, seconds: float) -> "Expected":
+    def after(self, seconds: float) -> Expected:
         """Return what is still expected once the work has lasted `seconds`: a command may hang, or be suspended."""
         return Expected(
             outage=self.outage and seconds < _OUTAGE_SECONDS,

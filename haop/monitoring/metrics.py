@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 from haop.backup.config import Archive
 from haop.clients.postgres.stats import ServerStats
@@ -19,7 +19,7 @@ from haop.monitoring.snapshot import Snapshot
 from haop.system.clock import SYSTEM_CLOCK
 
 # Labels and a value; without a value there is no series.
-Samples: TypeAlias = Iterable[tuple[Mapping[str, str], float | None]]
+type Samples = Iterable[tuple[Mapping[str, str], float | None]]
 
 _SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 _TEST_SECONDS = 60

@@ -49,7 +49,7 @@ class Notifier:
         recipients: Sequence[Recipient],
         file: Path,
         since: datetime,
-        election: "Election | None" = None,
+        election: Election | None = None,
         *,
         fails_over: bool = True,
     ) -> None:

@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import takewhile
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import psycopg
 
@@ -55,7 +55,7 @@ _SECOND_WRITERS = {"fence-broken", "two-primaries"}
 _OF_SOURCE = {"source-no-primary", "source-silent", "source-stopped"}
 _COLLATION = "collation-changed"
 
-Topology: TypeAlias = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
+type Topology = frozenset[tuple[str, str]]  # the nodes that answer, with their roles
 
 
 class _ServerConnection:
@@ -438,7 +438,7 @@ class Sampler:
             try:
                 sampled = self._store_trends() if topology else {}  # a silent server would delay its own alert
                 found = self.assessment()
-            except (HaopError, OSError):  # Docker may be restarting: keep the previous values
+            except HaopError, OSError:  # Docker may be restarting: keep the previous values
                 return
             backups = self._slow.backups if self._slow else None
             with suppress(HaopError, OSError):  # backups may be disabled; an unreachable service is a finding

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
-from typing import Any, TypeAlias
+from typing import Any
 
 from haop.core.project import Event
 from haop.model import catalogue
@@ -38,7 +38,7 @@ _RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this
 _RESTART_SECONDS = 60  # for an owner who recreates a container, perhaps with initdb; no standby bridges that
 _REPORTED_BY = {"offsite": "backup"}
 
-_Key: TypeAlias = tuple[str, str, str | None]  # of a problem: alert, code, node
+type _Key = tuple[str, str, str | None]  # of a problem: alert, code, node
 
 
 @dataclass(slots=True)

@@ -5,10 +5,8 @@ restore has not run, is unknown in the outcome.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import astuple, replace
 from pathlib import Path
-
-import msgspec
 
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest
@@ -136,14 +134,14 @@ class Preflight:
     def stored_in(self, begun: BegunRestore) -> BegunRestore:
         """Return the record with the results so far, which a repeated call could not find out again."""
         return replace(
-            begun, kind=self.kind, checked=tuple(sorted(self._checked)), remarks=tuple(map(asdict, self.remarks))
+            begun, kind=self.kind, checked=tuple(sorted(self._checked)), remarks=tuple(map(astuple, self.remarks))
         )
 
     def take_over(self, begun: BegunRestore) -> None:
         """Take the results of the call that has checked and activated the data."""
         self._checked |= {*map(Check, begun.checked)}
-        for remark in begun.remarks:
-            self._add(msgspec.convert(remark, Remark))
+        for verdict, message, hint, check in begun.remarks:
+            self._add(Remark(Verdict(verdict), message, hint, Check(check) if check else None))
 
     def resumed(self, findings: Iterable[Finding]) -> None:
         """Record that an earlier call has checked and installed the data. `findings` have what it could not repair."""

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import TypeAlias
 
 from haop.backup.choice import Target
 from haop.backup.commit import CommitRange
@@ -135,6 +134,6 @@ class ProductionRequest(_Request):
 
 
 # What `haop undo` and `haop restore` ask for.
-Request: TypeAlias = (
+type Request = (
     UndoRequest | RowsRequest | TableRequest | FileRequest | ClusterRequest | MachineRequest | ProductionRequest
 )

@@ -23,6 +23,19 @@ _BLOCK = 2**18
 LONGEST = 2**20  # bytes read of one line; a program may write a line of a gigabyte
 
 
+def file_type(path: Path) -> int:
+    """Return the type of the file that a path leads to, such as `stat.S_IFDIR`; 0 if there is none.
+
+    `Path.exists` and its like take a path that cannot be examined for a missing one. This raises `OSError` instead.
+    """
+    try:
+        return stat.S_IFMT(path.stat().st_mode)
+    except OSError as error:
+        if error.errno in {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
+            return 0
+        raise
+
+
 @contextmanager
 def open_folder(folder: Path) -> Iterator[int]:
     """Open a folder, following links, and yield its descriptor. Later changes to the path have no effect on it."""

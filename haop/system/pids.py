@@ -31,7 +31,7 @@ def identity(pid: int) -> str | None:
             )
             return f"{boot_id()}:{ticks}"
         return str(psutil.Process(pid).create_time())
-    except (OSError, IndexError, psutil.Error):
+    except OSError, IndexError, psutil.Error:
         return None
 
 

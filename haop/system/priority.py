@@ -31,7 +31,7 @@ class Priority:
     memory_locked: bool = False
 
     @classmethod
-    def parse(cls, document: object) -> "Priority":
+    def parse(cls, document: object) -> Priority:
         """Parse JSON that another version of haop may have written.
 
         >>> Priority.parse(None) == Priority.parse({"new": 1}) == Priority()

@@ -99,7 +99,7 @@ def stream(
     run_as: RunAs | None = None,
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Run a program without a time limit, and stream its stdout; `report` receives each line of stderr.
 
     Its stdin is closed when this process exits, so that the program can detect that.
@@ -140,7 +140,7 @@ def _failure(program: str, returncode: int, last_lines: Iterable[str]) -> Comman
 @contextmanager
 def _started(
     argv: Sequence[str], environment: Mapping[str, str] | None, cwd: Path | None, **options: Any
-) -> Iterator["subprocess.Popen[str]"]:
+) -> Iterator[subprocess.Popen[str]]:
     """Start a program without haop's terminal; it does not outlive this block, also after Ctrl-C.
 
     Another user's program could type into the terminal (TIOCSTI of ioctl_tty(2)), and root's shell reads from there.
@@ -165,7 +165,7 @@ def _started(
         yield child
 
 
-def _terminate(child: "subprocess.Popen[str]", kind: type[BaseException] | None, *_: object) -> None:
+def _terminate(child: subprocess.Popen[str], kind: type[BaseException] | None, *_: object) -> None:
     """Kill an interrupted program with all its children. It gets time to clean up, unless it timed out."""
     if kind:
         signals = (signal.SIGKILL,) if kind is subprocess.TimeoutExpired else (signal.SIGINT, signal.SIGKILL)
@@ -257,7 +257,7 @@ def run_in_terminal(
         signal.signal(signal.SIGINT, before)
 
 
-def _relay_stderr(child: "subprocess.Popen[str]", on_stderr: Callable[[bytes], None]) -> None:
+def _relay_stderr(child: subprocess.Popen[str], on_stderr: Callable[[bytes], None]) -> None:
     """Copy a program's pipe to standard error. If that fails, close it: the program gets SIGPIPE as without haop."""
     pipe = child.stderr or child.stdout
     assert pipe
@@ -319,7 +319,7 @@ def keep_priority() -> None:
     _STARTERS.append(starter)
 
 
-def _start(argv: Sequence[str], **options: Any) -> "subprocess.Popen[str]":
+def _start(argv: Sequence[str], **options: Any) -> subprocess.Popen[str]:
     start = partial(subprocess.Popen, argv, **options)
     return _STARTERS[0].submit(start).result() if _STARTERS else start()
 

@@ -5,14 +5,12 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
-from typing import TypeAlias, TypeVar
 
 from haop.errors import DeadlineExceeded, HaopError
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work, show
 
-T = TypeVar("T")
-WorkProbe: TypeAlias = Callable[[], Iterable[Work]]
+type WorkProbe = Callable[[], Iterable[Work]]
 NO_LIMIT_SECONDS = 7 * 24 * 3600  # the own timeout of a call that `wait_for_call` watches
 _PROGRESS_SECONDS = 2.0  # between two probes of progress; a shorter wait has none
 _UNCERTAIN_SECONDS = 600.0  # for how long uncertain progress alone extends a deadline
@@ -22,7 +20,7 @@ _PART, _LONGEST_PAUSE = 1 / 40, 0.25
 _LOG = logging.getLogger(__name__)
 
 
-def wait_until(
+def wait_until[T](
     probe: Callable[[], T | None],
     *,
     deadline: float,
@@ -64,7 +62,7 @@ def wait_until(
     return answer
 
 
-def in_background(call: Callable[[], T], *, name: str) -> Future[T]:
+def in_background[T](call: Callable[[], T], *, name: str) -> Future[T]:
     """Start a call in a thread of its own. Unlike that of a pool, it does not delay the exit after Ctrl-C."""
     result: Future[T] = Future()
 
@@ -78,7 +76,7 @@ def in_background(call: Callable[[], T], *, name: str) -> Future[T]:
     return result
 
 
-def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, progress: WorkProbe) -> T:
+def wait_for_call[T](call: Callable[[], T], *, deadline: float, waiting_for: str, progress: WorkProbe) -> T:
     """Return the result of a blocking call, which has a thread of its own; the arguments are those of `wait_until`.
 
     Raises:

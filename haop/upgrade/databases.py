@@ -85,7 +85,7 @@ class Offer:
     build: tuple[int, str, str]  # the version as a number and as text, and the folder of the programs
 
     @classmethod
-    def parse(cls, source: Source, answer: str) -> "Offer":
+    def parse(cls, source: Source, answer: str) -> Offer:
         found = json.loads(answer)
         pairs = zip(source.collations, found["collations"], strict=True)
         changed = [(each, version) for each, version in pairs if version != each.actual]

@@ -31,13 +31,13 @@ class Image:
 class Tag:
     """A name that an image gets on one machine, once the operator has agreed."""
 
-    machine: "Containers"
+    machine: Containers
     image: str
     name: str
 
 
 def pull_newest(
-    containers: "Containers", name: str, progress: Progress, *, may_pull: bool, platform: str | None = None
+    containers: Containers, name: str, progress: Progress, *, may_pull: bool, platform: str | None = None
 ) -> Image:
     """Pull an image; a tag that was on this machine keeps its image.
 
@@ -58,7 +58,7 @@ def pull_newest(
     return _pulled(containers, name, progress, platform)
 
 
-def newest_for_pinned(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
+def newest_for_pinned(containers: Containers, pinned: str, progress: Progress, platform: str | None = None) -> Image:
     """Return the registry's current image for the tag of a pinned image, named with tag and digest."""
     from haop.clients.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
     from haop.clients.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
@@ -94,7 +94,7 @@ def newest_for_pinned(containers: "Containers", pinned: str, progress: Progress,
 
 
 def _pulled(
-    containers: "Containers",
+    containers: Containers,
     name: str,
     progress: Progress,
     platform: str | None,

@@ -125,7 +125,7 @@ class Store:
         return {each.key: each.get()["Body"].read() for each in self.bucket.objects.filter(Prefix=f"{prefix}/")}
 
     @contextmanager
-    def running(self) -> Iterator["Store"]:
+    def running(self) -> Iterator[Store]:
         thread = threading.Thread(target=self._server.serve_forever, daemon=True)
         thread.start()
         try:

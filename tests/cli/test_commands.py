@@ -575,7 +575,7 @@ def log_error_on(cluster: Cluster, node: str, mark: str) -> None:
 
 def connect_as(
     cluster: Cluster, node: str, user: str, password: str, database: str = "postgres"
-) -> "psycopg.Connection[tuple[object, ...]]":
+) -> psycopg.Connection[tuple[object, ...]]:
     login = Login(user=user, password=password, database=database, ca=cluster.accounts.admin.ca)
     endpoint = cluster.runtime.endpoint(node)  # `support.connect` avoids haop's own database
     return psycopg.connect(host=endpoint.host, port=endpoint.port, autocommit=True, **login.parameters())

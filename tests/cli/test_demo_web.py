@@ -28,7 +28,7 @@ pytestmark = [
 
 
 @contextmanager
-def running_demo(folder: Path, *options: str) -> Iterator["subprocess.Popen[str]"]:
+def running_demo(folder: Path, *options: str) -> Iterator[subprocess.Popen[str]]:
     """Run `haop demo --web` in a subprocess, with its temporary folder inside the test's."""
     environment = {**os.environ, "TMPDIR": str(folder), "PYTHONUNBUFFERED": "1"}
     argv = (*HAOP, "demo", "--web", *options)

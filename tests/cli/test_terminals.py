@@ -36,7 +36,7 @@ def shop() -> Iterator[Cluster]:
             yield started
 
 
-def run(shop: Cluster, terminal: str, *arguments: str) -> "subprocess.CompletedProcess[bytes]":
+def run(shop: Cluster, terminal: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
     environment = {**os.environ, **TERMINALS[terminal]}
     return subprocess.run(
         (*HAOP, *arguments), cwd=shop.project.root, env=environment, capture_output=True, check=False, timeout=240

@@ -8,7 +8,7 @@ from haop.core.cluster import Cluster
 from tests.django.serving import REPOSITORY, urls
 
 
-def python(cluster: Cluster, *argv: str, **environment: str) -> "subprocess.CompletedProcess[str]":
+def python(cluster: Cluster, *argv: str, **environment: str) -> subprocess.CompletedProcess[str]:
     variables = {
         **os.environ,
         **urls(cluster),

@@ -198,7 +198,7 @@ def _sessions(cluster: Cluster) -> Iterator[object]:
             yield node.name, support.sql(cluster, node.name, busy)
 
 
-def _answers(made: Served, process: "subprocess.Popen[bytes]", path: str) -> bool:
+def _answers(made: Served, process: subprocess.Popen[bytes], path: str) -> bool:
     assert process.poll() is None, f"the application ended: {made.log.read_text()[-3000:]}"
     return made.browser().get(path).status == 200
 

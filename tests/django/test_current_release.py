@@ -15,7 +15,7 @@ from tests import support
 from tests.conftest import require_compose
 from tests.django.serving import REPOSITORY, served, urls
 
-IMAGE, VERSION, NAME = "python:3.13-slim", "3.13", f"haop-test-django-{os.getpid()}"
+IMAGE, VERSION, NAME = "python:3.15-slim", "3.15", f"haop-test-django-{os.getpid()}"
 PASSED_ON = ("DATABASE_URL", "DJANGO_SETTINGS_MODULE", "PLAIN", "PYTHONPATH", "TRIAL_DATABASES", "TRIAL_SETTINGS")
 
 

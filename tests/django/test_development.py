@@ -19,7 +19,7 @@ from tests.django.serving import REPOSITORY, served, urls
 TRIAL = "tests.django.trial.settings"
 
 
-def manage(*argv: str, **environment: str) -> "subprocess.CompletedProcess[str]":
+def manage(*argv: str, **environment: str) -> subprocess.CompletedProcess[str]:
     variables = {key: value for key, value in os.environ.items() if not key.startswith("DATABASE_")}
     variables |= {"DJANGO_SETTINGS_MODULE": TRIAL, "PYTHONPATH": str(REPOSITORY), **environment}
     return subprocess.run(

@@ -241,7 +241,7 @@ def test_fuzzed_request_causes_no_500(  # noqa: PLR0917 - hypothesis gives them 
         answer = http.client.HTTPResponse(link, method=method)
         try:
             answer.begin()
-        except (http.client.HTTPException, ConnectionResetError):  # not even HTTP: closed without an answer
+        except http.client.HTTPException, ConnectionResetError:  # not even HTTP: closed without an answer
             return
         with answer:
             assert answer.status != 500, answer.read()
@@ -253,7 +253,7 @@ def _plain(text: str) -> str:
 
 
 @contextmanager
-def redis_server(folder: Path) -> Iterator[tuple[str, "subprocess.Popen[bytes]"]]:
+def redis_server(folder: Path) -> Iterator[tuple[str, subprocess.Popen[bytes]]]:
     if not (program := shutil.which("redis-server")):
         (pytest.fail if "redis" in REQUIRED else pytest.skip)("redis-server is not on this machine")
     port = support.free_ports(1)

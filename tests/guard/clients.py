@@ -48,13 +48,13 @@ class Client:
         return [number for number, begun in self.acknowledged.copy().items() if begun > moment]
 
 
-def _close(link: "psycopg.Connection[tuple[object, ...]] | None") -> None:
+def _close(link: psycopg.Connection[tuple[object, ...]] | None) -> None:
     if link is not None:
         link.close()
 
 
 @contextmanager
-def statement_deadline(link: "psycopg.Connection[tuple[object, ...]]") -> Iterator[None]:
+def statement_deadline(link: psycopg.Connection[tuple[object, ...]]) -> Iterator[None]:
     """Shut down the socket if a statement gets no answer within the deadline."""
     timer = threading.Timer(_DEADLINE, _shutdown_socket, [link.fileno()])
     timer.start()

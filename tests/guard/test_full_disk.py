@@ -48,7 +48,7 @@ def switch_wal_until_down(cluster: Cluster) -> bool:
     try:
         support.sql(cluster, "db1", "SELECT pg_switch_wal()")
         support.sql(cluster, "db1", "INSERT INTO ledger VALUES (-1); DELETE FROM ledger WHERE id < 0", database="shop")
-    except (HaopError, psycopg.Error):
+    except HaopError, psycopg.Error:
         return cluster.engine.observe().primary is None or support.primary_of(cluster) != "db1"
     return False
 

@@ -81,7 +81,6 @@ def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state
     assert sorted(running_containers(either)) == sorted(all_services)
 
 
-@pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
 @pytest.mark.parametrize("either", ["process"], indirect=True, scope="module")
 def test_owner_is_told_when_a_reboot_ends_a_guard_that_nothing_starts_again(either, haop):
     root, toml = either.project.root, either.project.root / "haop.toml"

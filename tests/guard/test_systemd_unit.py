@@ -267,7 +267,7 @@ def test_guard_stop_needs_no_confirmation(shop: Cluster, haop: Haop) -> None:
 
 
 def test_failed_action_is_audited_with_readable_name(shop: Cluster) -> None:
-    for decision in get_args(Decision):
+    for decision in get_args(Decision.__value__):
         assert re.fullmatch("[a-z ]+", decision.what), decision
     Actions(shop, Problems()).report_problem(Repair.what, HaopError("it does not start"), "db2")
     last = list(shop.project.events())[-1]

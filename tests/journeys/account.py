@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import checkout
-from tests.conftest import REQUIRED, other_users_skip_reason
+from tests.conftest import REQUIRED
 from tests.journeys.owner import DOCKERD, Shell
 
 BOOT = ("sh", str(Path(__file__).with_suffix(".sh")), *DOCKERD)
@@ -77,10 +77,8 @@ class Account(Shell):
             self.put(source / name, self.home / "haop" / name)
 
     def _create_environment(self):
-        """It shares the libraries of the tests. Their Python may be in root's home, so the system's can stand in."""
-        python = sys.executable
-        if other_users_skip_reason():
-            python = "/usr/bin/python3"
+        """It shares the libraries of the tests. Their environment may be in root's home, unlike Python's own file."""
+        python = str(Path(sys.executable).resolve())
         self.run(python, "-m", "venv", "--without-pip", str(self.home / ".local"))
         environment = self.file(self.home / ".local")
         (packages,) = environment.glob("lib/python*/site-packages")

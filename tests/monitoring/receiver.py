@@ -49,7 +49,7 @@ class Receiver:
         self.url = f"json://{address}:{self._server.server_port}/"
 
     @contextmanager
-    def running(self) -> Iterator["Receiver"]:
+    def running(self) -> Iterator[Receiver]:
         thread = threading.Thread(target=self._server.serve_forever)
         thread.start()
         try:

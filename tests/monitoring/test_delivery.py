@@ -28,7 +28,6 @@ from tests.monitoring.receiver import Receiver
 
 pytestmark = [
     pytest.mark.quick,
-    pytest.mark.filterwarnings("ignore:'imghdr' is deprecated"),  # Apprise needs it before Python 3.13
 ]
 
 MESSAGE = Message(id="1", alert="HaopFinding", kind="failure", title="shop: a <title>", body="a $(text) & <b>")

@@ -16,8 +16,6 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import switch_fsync_on, with_notify_urls
 from tests.support import Quiet
 
-pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
-
 
 def with_notify(cluster: Cluster, url: str) -> Cluster:
     root = cluster.project.root

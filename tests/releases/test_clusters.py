@@ -73,7 +73,7 @@ def without_new_keys(new, old):
     if isinstance(new, dict) and isinstance(old, dict):
         return {key: without_new_keys(new[key], old[key]) for key in old if key in new}
     if isinstance(new, list) and isinstance(old, list) and len(new) == len(old):
-        return [*map(without_new_keys, new, old)]
+        return [*map(without_new_keys, new, old, strict=False)]
     return new
 
 

@@ -20,7 +20,7 @@ from tests.server.host import ROOT_DISK, Server, server_from
 PYTHON = "/opt/haop/bin/python"
 
 _FOLDER = Path("/var/tmp/haop-server")  # noqa: S108 - as in .ci/server
-_LIBRARIES = "/opt/haop/lib/python3.13/site-packages"
+_LIBRARIES = "/opt/haop/lib/python3.15/site-packages"
 _IMAGES = ("postgres:17", "postgres:18", "haproxy:3.2")
 
 

@@ -162,7 +162,7 @@ class Stage(ABC):
         try:
             with connected(self.cluster.runtime.endpoint(name), where, answer_seconds=30) as link:
                 return link.execute(statement.encode()).fetchall()
-        except (HaopError, psycopg.Error):
+        except HaopError, psycopg.Error:
             return None
 
     def record(self, text: str) -> None:

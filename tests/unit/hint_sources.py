@@ -7,7 +7,7 @@ from typing import get_args
 
 from haop.model.hint import Command
 
-_COMMAND = re.compile(rf"\bhaop ({'|'.join(get_args(Command))})\b")
+_COMMAND = re.compile(rf"\bhaop ({'|'.join(get_args(Command.__value__))})\b")
 _HINT_NAME = re.compile(r"(^|[._])(hint|remedy|way_out|repair)$", re.IGNORECASE)
 
 

@@ -45,7 +45,7 @@ def test_unknown_write_position_is_remembered() -> None:
 
 
 def test_use_replica_in_interleaved_generators_does_not_leak() -> None:
-    def rows() -> Generator[int, None, None]:
+    def rows() -> Generator[int]:
         with use_replica():
             yield 1
 

@@ -37,7 +37,7 @@ def named_in(tree):
 def exists(name):
     try:
         pkgutil.resolve_name(name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return False
     return True
 

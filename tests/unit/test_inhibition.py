@@ -28,7 +28,7 @@ def test_cause_alerts_and_is_as_severe_as_what_it_hides(cause):
     assert Severity.INFO not in cause.severities
     assert alert_of(finding(cause.code))
     assert {*cause.remedies} <= ENTRIES.keys()
-    assert {*cause.prevents} <= {*get_args(Command)}
+    assert {*cause.prevents} <= {*get_args(Command.__value__)}
     for effect in (ENTRIES[each.code] for each in cause.hides):
         assert max(map(rank, cause.severities)) <= min(map(rank, effect.severities))
         assert effect not in CAUSES, "two findings could hide each other"

@@ -29,7 +29,7 @@ def table(results: list[Result]) -> str:
     ]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     rows.insert(1, tuple("-" * width for width in widths))
-    lines = [f"| {' | '.join(map(str.ljust, row, widths))} |" for row in rows]
+    lines = [f"| {' | '.join(map(str.ljust, row, widths, strict=False))} |" for row in rows]
     summary = f"Images that passed: {sum(each.has_passed for each in results)} of {len(results)}."
     if any(each.is_stand_in for each in results):
         summary += " A stand-in says nothing about the upstream image of its name."

@@ -11,15 +11,15 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
-from typing import Literal, TypeAlias
+from typing import Literal
 from urllib.parse import quote, urlencode
 
 from haop.errors import Refused
 from haop.model import authentication
 from haop.model.service import Endpoint
 
-Route: TypeAlias = Literal["direct", "endpoint", "pooler"]
-Parameters: TypeAlias = dict[str, str | int]
+type Route = Literal["direct", "endpoint", "pooler"]
+type Parameters = dict[str, str | int]
 
 CONNECT_SECONDS = 3
 # A dead server is detected after 5 s without data and three unanswered probes, or 10 s after unacknowledged data.

@@ -156,7 +156,7 @@ def _remove_predecessor(cluster: Cluster) -> None:
             helpers.remove_labelled(docker, f"{_PROJECT}={labels[_PROJECT]}")
 
 
-def _containers(docker: "Containers", label: str) -> list[dict[str, str]]:
+def _containers(docker: Containers, label: str) -> list[dict[str, str]]:
     from haop.clients.docker import helpers
 
     with suppress(HaopError):  # the next step says that Docker does not answer

@@ -45,7 +45,7 @@ def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progr
                 _await_login(cluster, containers, name, address, mode)
 
 
-def _await_login(cluster: Cluster, containers: "Containers", container: str, address: Endpoint, mode: str) -> None:
+def _await_login(cluster: Cluster, containers: Containers, container: str, address: Endpoint, mode: str) -> None:
     from haop.clients.docker import helpers  # noqa: PLC0415 - see above
 
     login = cluster.accounts.application

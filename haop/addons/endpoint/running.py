@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from haop.addons.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.core.cluster import Cluster
@@ -13,8 +12,6 @@ from haop.errors import HaopError
 from haop.model.service import State
 
 _LOG = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +67,7 @@ def has_service_files(cluster: Cluster) -> bool:
     return haproxy_volume.is_filled(containers, spec.application.endpoint_volume)
 
 
-def on_each(endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:
+def on_each[T](endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:
     """Call `act` for all endpoints in parallel, and return the results in order."""
     with ThreadPoolExecutor(len(endpoints) or 1, thread_name_prefix="endpoint") as pool:
         return [*pool.map(act, endpoints)]

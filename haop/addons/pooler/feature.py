@@ -127,7 +127,7 @@ class RunningPooler:
     service: Service
 
     @classmethod
-    def of(cls, cluster: Cluster) -> "tuple[RunningPooler, ...]":
+    def of(cls, cluster: Cluster) -> tuple[RunningPooler, ...]:
         """The running poolers of a cluster; with several hosts, one per host."""
         runtime, names = cluster.runtime, poolers(cluster.project.spec.sidecars)
         running = [name for name in names if runtime.state(name).state is State.RUNNING]

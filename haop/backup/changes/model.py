@@ -84,7 +84,7 @@ class Change:
     is_with_schema: bool = False  # the commit has dropped the table's schema, too
     # In a query for a range of commits: the OIDs of the partitions and children that the commit may have written.
     written: Collection[int] = ()
-    beside: Sequence["Change"] = ()  # in a query for some tables: the other rows that the commit has written
+    beside: Sequence[Change] = ()  # in a query for some tables: the other rows that the commit has written
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from functools import cache
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from haop.backup.changes import timescale
 from haop.backup.changes.model import Change, Kind, Query, TableName
@@ -24,7 +24,7 @@ class Location(NamedTuple):
 
 
 # Returns the location of the commit at an LSN and a time; None if the query does not ask for that commit.
-Locate: TypeAlias = Callable[[Lsn, datetime], Location | None]
+type Locate = Callable[[Lsn, datetime], Location | None]
 
 
 class Subject(NamedTuple):

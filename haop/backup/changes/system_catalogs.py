@@ -33,7 +33,7 @@ class Row:
     oid: int | None = None  # of a column: that of its table
     created: int | None = None  # the commit that inserted it
     is_table: bool | None = None  # as far as the WAL shows; a temporary table is one, too
-    table: "Row | None" = None  # of a column: the relation that it was deleted with
+    table: Row | None = None  # of a column: the relation that it was deleted with
     name: str | None = None  # of a column, from a list until its next update
     updated: int | None = None  # of a column: the last commit that updated it
     is_dropped: bool = False  # of a column: a list shows that its last update has dropped it

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from haop.backup.files.manifest import Manifest, Mount
 from haop.model.text import counted
@@ -42,10 +41,7 @@ class Contents:
         return f"{self.name} had {self.amount}{time}, and was emptied"
 
 
-Named = TypeVar("Named", bound=Contents | Mount)
-
-
-def successor(earlier: Contents, present: Sequence[Named]) -> Named | None:
+def successor[Named: Contents | Mount](earlier: Contents, present: Sequence[Named]) -> Named | None:
     """Return the mount of the same name, or else the one that a service has in its place."""
     same_name = [each for each in present if each.name == earlier.name]
     same_place = [each for each in present if not {*each.targets}.isdisjoint(earlier.targets)]

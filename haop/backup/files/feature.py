@@ -149,7 +149,7 @@ class ClusterBackups:
                 return f"{primary.server.timeline}:{primary.server.lsn}"
         return ""
 
-    def retained_backups(self) -> tuple["RetainedBackup", ...]:
+    def retained_backups(self) -> tuple[RetainedBackup, ...]:
         """Ask the backup service which backups it keeps, also from before an upgrade; only it has the rules.
 
         Returns none until `haop up` if the service is stopped or outdated. Raises `HaopError` if its script fails.
@@ -185,14 +185,14 @@ class ClusterBackups:
         return store.read().is_paused
 
 
-def task_of(cluster: Cluster) -> "Task | None":
+def task_of(cluster: Cluster) -> Task | None:
     """Return the task of a cluster's stack; None unless this machine backs up its files."""
     from haop.backup.files import of_project
 
     return of_project.task(cluster.project, cluster.secrets.values)
 
 
-def repository_of(cluster: Cluster) -> "FileRepository":
+def repository_of(cluster: Cluster) -> FileRepository:
     """Return the repository to which the snapshots of a cluster's stack go."""
     from haop.backup.files import of_project
 
@@ -206,7 +206,7 @@ def latest_selection(cluster: Cluster) -> Selection | None:
     return of_project.latest_selection(cluster.project, cluster.secrets.values)
 
 
-def take_snapshot(cluster: Cluster, name: str, operator: "Operator", *, full: bool = False) -> str | None:
+def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool = False) -> str | None:
     """Do what `commands.take_snapshot` does; None if this machine backs up no files of the cluster's stack."""
     from haop.backup.files import commands, of_project
 
@@ -217,7 +217,7 @@ def take_snapshot(cluster: Cluster, name: str, operator: "Operator", *, full: bo
     return commands.take_snapshot(task, [ClusterBackups(cluster)], name, operator, full=full) if task else None
 
 
-def prune(cluster: Cluster, operator: "Operator") -> int:
+def prune(cluster: Cluster, operator: Operator) -> int:
     """Remove the snapshots that no remaining backup of the cluster needs, and return their number."""
     from haop.backup.files import commands, of_project
 
@@ -225,7 +225,7 @@ def prune(cluster: Cluster, operator: "Operator") -> int:
     return commands.prune(task, [ClusterBackups(cluster)], operator) if task else 0
 
 
-def verify(cluster: Cluster, operator: "Operator") -> list[str]:
+def verify(cluster: Cluster, operator: Operator) -> list[str]:
     """Read all snapshots of the cluster's stack, and return the problems."""
     from haop.backup.files import commands, of_project
 

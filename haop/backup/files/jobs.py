@@ -190,7 +190,7 @@ class SharedContainer:
         self._stack.close()
 
 
-def _result(running: RunningWorker, kind: type[T], report: Callable[[str], None]) -> T:
+def _result[T](running: RunningWorker, kind: type[T], report: Callable[[str], None]) -> T:
     """Wait for the end of a container's job, and return its result."""
     answer = dict[str, Any]()
     for line in running.lines:

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TypeAlias
 
 from haop.backup import limits
 from haop.backup.config import Archive, Offsite
@@ -16,7 +15,7 @@ from haop.model.lsn import Lsn
 from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import Reach
 
-Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
+type Obstacle = tuple[str, str]  # why not, and the next step
 
 _DRILL = Hint("haop drill restore --offsite", "drill")
 _CLOCK_MARGIN = timedelta(minutes=1)  # the backup service's host may be ahead of this machine

@@ -202,9 +202,9 @@ def adopt(
 
 def _run(
     root: Path,
-    plan: "AdoptionPlan | AdoptionRecord",
+    plan: AdoptionPlan | AdoptionRecord,
     passwords: Sequence[str],
-    store: "OffsiteSetup",
+    store: OffsiteSetup,
     terminal: Terminal,
 ) -> None:
     from haop.backup.store import hooks as store_hooks
@@ -222,7 +222,7 @@ def _run(
             store.failed_edits = store_hooks.failed_edits(assessment)
 
 
-def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
+def _plan_protection(store: OffsiteSetup, root: Path, plan: AdoptionPlan | AdoptionRecord) -> None:
     from haop.backup.store.setup import Owner
     from haop.core.cluster import Cluster
     from haop.core.project import load_folder
@@ -237,7 +237,7 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
     _choose_files(store.files, root, plan)
 
 
-def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
+def _choose_files(files: FilesSetup, root: Path, plan: AdoptionPlan | AdoptionRecord) -> None:
     from haop.application.stack_record import stack_of
     from haop.core.project import load_folder
     from haop.model.config.spec import node_image
@@ -255,7 +255,7 @@ def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | Adoptio
         files.choose_for(project.spec, stack_of(project), node_image(project.spec))
 
 
-def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> None:
+def _show_result(result: Result, store: OffsiteSetup, *, as_json: bool) -> None:
     from haop.cli.output.store_setup import with_plan, with_result
 
     if store.dry_run:  # the text of the plan has been shown
@@ -267,8 +267,8 @@ def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> Non
 
 
 def _plan(
-    ctx: typer.Context, container: str, base: Path, directory: Path | None, options: "AdoptOptions", late: "LateOptions"
-) -> tuple[Path, "AdoptionPlan | AdoptionRecord"]:
+    ctx: typer.Context, container: str, base: Path, directory: Path | None, options: AdoptOptions, late: LateOptions
+) -> tuple[Path, AdoptionPlan | AdoptionRecord]:
     """Plan the adoption; that of a protected container goes on with its folder, name and backups."""
     from haop.core.project import location
     from haop.steps.adoption import plan as planning
@@ -297,7 +297,7 @@ def _plan(
 
 
 def _repair(
-    plan: "RepairPlan", late: "LateOptions", store: "OffsiteSetup", *, dry_run: bool, yes: bool, as_json: bool
+    plan: RepairPlan, late: LateOptions, store: OffsiteSetup, *, dry_run: bool, yes: bool, as_json: bool
 ) -> None:
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
@@ -319,7 +319,7 @@ def _repair(
     _show_result(results.repaired(plan, done=not (plan.problem and dry_run)), store, as_json=as_json)
 
 
-def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionRecord") -> None:
+def _warn_of_late_options(late: LateOptions, root: Path, record: AdoptionRecord) -> None:
     """Warn of each option that has no effect because the cluster exists already.
 
     It is no error: a deployment script may repeat its `haop adopt` after the cluster has changed.

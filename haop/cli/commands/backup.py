@@ -62,7 +62,7 @@ def take(
     _take_snapshot(cluster, backup.id, full=full)
 
 
-def _take_snapshot(cluster: "Cluster", name: str, *, full: bool = False) -> None:
+def _take_snapshot(cluster: Cluster, name: str, *, full: bool = False) -> None:
     from haop.backup.files import feature as files
 
     if summary := files.take_snapshot(cluster, name, Terminal(), full=full):
@@ -210,7 +210,7 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     from haop.backup.files import feature as files
     from haop.backup.service import BackupService
 
-    def ask(expired: "Sequence[str]") -> None:
+    def ask(expired: Sequence[str]) -> None:
         Terminal(yes).confirm(f"Remove the backups {', '.join(expired)}?")
 
     cluster = open_cluster(ctx)

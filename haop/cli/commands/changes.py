@@ -81,7 +81,7 @@ def changes(
         show(results.listed(query, _with_names_checked(listing), cluster.project.spec.database, haop, whole), as_json)
 
 
-def _parse_query(since: str | None, until: str | None, database: str | None, tables: Sequence[str]) -> "Query":
+def _parse_query(since: str | None, until: str | None, database: str | None, tables: Sequence[str]) -> Query:
     from haop.backup.changes.model import Query
     from haop.backup.identifiers import parse_table_name, require_name
     from haop.system.clock import SYSTEM_CLOCK
@@ -101,7 +101,7 @@ def _parse_query(since: str | None, until: str | None, database: str | None, tab
     return Query(since=begin, until=end, database=database, tables=names)
 
 
-def _with_names_checked(listing: "Listing") -> "Listing":
+def _with_names_checked(listing: Listing) -> Listing:
     """Return the listing, with a warning about unknown names; refuse those if nothing was found.
 
     A mistyped name must not look like a table without changes.

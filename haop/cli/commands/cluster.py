@@ -128,8 +128,8 @@ def up(
 
 
 def _start(
-    cluster: "Cluster", terminal: Terminal, *, prune: bool, accept_loss: bool, carry_edits: bool
-) -> tuple["Cluster", "Assessment"]:
+    cluster: Cluster, terminal: Terminal, *, prune: bool, accept_loss: bool, carry_edits: bool
+) -> tuple[Cluster, Assessment]:
     """Start a cluster that has its data, with the edits that the operator agrees to."""
     from haop.core.operations import images
     from haop.core.operations.up import up as operation

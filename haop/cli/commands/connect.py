@@ -212,7 +212,7 @@ def dsn(
     )
 
 
-def _open_as_same_user(ctx: typer.Context) -> "Cluster":
+def _open_as_same_user(ctx: typer.Context) -> Cluster:
     """Refuse if root would switch to the folder's owner: psql of that user could type into root's terminal."""
     before = os.geteuid()
     cluster = open_cluster(ctx)

@@ -93,7 +93,7 @@ def follow(
     from haop.steps.follow import request, setup
     from haop.steps.follow.application.setup import SyncOptions
 
-    def open_locked(root: Path) -> "Cluster":
+    def open_locked(root: Path) -> Cluster:
         ctx.find_root().obj = root
         return open_cluster(ctx, changing="follow", reads=Reads.FOLDER_IF_VALID)
 

@@ -235,7 +235,7 @@ def offer_install(ctx: typer.Context) -> None:
         process.ensure(project)  # it was stopped for the unit's guard
 
 
-def _print_installed(installed: "Installed") -> None:
+def _print_installed(installed: Installed) -> None:
     show(f"installed {installed.what}{'' if installed.problem else ': the guard starts at boot'}")
     if installed.problem:
         Terminal().warn(*installed.problem)

@@ -126,7 +126,7 @@ def events(
     show_events(logs.events(project, since=start, until=end, last=last, warn=warn), as_json)
 
 
-def _record_archive_gaps(project: "Project") -> None:
+def _record_archive_gaps(project: Project) -> None:
     """Complete the audit trail. Without alerts, nothing may have asked the backup service since it found a gap."""
     from haop.backup.config import archives
 
@@ -138,7 +138,7 @@ def _record_archive_gaps(project: "Project") -> None:
             commands.record_gaps(Cluster.of(project))
 
 
-def _period(since: str | None, until: str | None) -> "tuple[datetime | None, datetime | None]":
+def _period(since: str | None, until: str | None) -> tuple[datetime | None, datetime | None]:
     start, end = _moment("--since", since), _moment("--until", until)
     if start and end and end < start:
         raise Refused(f"--until {until} is before --since {since}", hint="swap them")
@@ -154,5 +154,5 @@ def _count(tail: str) -> int | None:
     return int(tail)
 
 
-def _moment(option: str, text: str | None) -> "datetime | None":
+def _moment(option: str, text: str | None) -> datetime | None:
     return values.moment(option, text, ages=True) if text else None

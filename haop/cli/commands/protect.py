@@ -142,7 +142,7 @@ def protect(
         _resume(cluster, store, Terminal(yes), dry_run=dry_run, as_json=as_json)
 
 
-def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+def _resume(cluster: Cluster, store: OffsiteSetup, terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
     from haop.steps.protect import command, plan
@@ -164,7 +164,7 @@ def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dr
         _show_result(*done, store, as_json=as_json)
 
 
-def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSetup", *, as_json: bool) -> None:
+def _show_result(cluster: Cluster, assessment: Assessment, store: OffsiteSetup, *, as_json: bool) -> None:
     from haop.backup.store import hooks as store_hooks
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_result
@@ -180,10 +180,10 @@ def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSe
 
 
 def _begin(
-    planned: "Plan",
+    planned: Plan,
     base: Path,
     backup: str | None,
-    store: "OffsiteSetup",
+    store: OffsiteSetup,
     terminal: Terminal,
     *,
     dry_run: bool,
@@ -223,10 +223,10 @@ def _begin(
 
 
 def _go_on(
-    undone: "Undone",
-    planned: "Plan",
+    undone: Undone,
+    planned: Plan,
     files: dict[str, str],
-    store: "OffsiteSetup",
+    store: OffsiteSetup,
     terminal: Terminal,
     *,
     dry_run: bool,
@@ -254,7 +254,7 @@ def _go_on(
         _show_result(*done, store, as_json=as_json)
 
 
-def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:
+def _require_same_options(cluster: Cluster, base: Path, backup: str | None, database: str | None) -> None:
     from haop.backup.service import BackupService
     from haop.steps.protect.plan import is_repository
 
@@ -266,7 +266,7 @@ def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, da
         raise Refused(f"this container is protected with the database {cluster.project.spec.database}", hint=hint)
 
 
-def _accept_data(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+def _accept_data(cluster: Cluster, terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
     from haop.steps.protect import command
 
@@ -283,7 +283,7 @@ def _accept_data(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_js
         show(results.protected(*(command.accept_data if why else command.resume)(cluster, terminal)), as_json)
 
 
-def _undo(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+def _undo(cluster: Cluster, terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
     from haop.steps.protect import command
 

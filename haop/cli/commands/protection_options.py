@@ -46,7 +46,7 @@ ExcludeOption = Annotated[
 
 def choose(
     backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False, warns: bool = True
-) -> "Protection":
+) -> Protection:
     """Check the folder; on a terminal, ask for what is missing. Changes nothing.
 
     The arguments are those of `choose_folder`.
@@ -64,7 +64,7 @@ def choose_folder(
     is_remote: bool = False,
     warns: bool = True,
     needs_backups: bool = False,
-) -> "Protection":
+) -> Protection:
     """Check the folder for backups; on a terminal, ask for a missing one. Changes nothing.
 
     Args:
@@ -104,7 +104,7 @@ def choose_folder(
     return chosen
 
 
-def with_address(chosen: "Protection", *, may_ask: bool) -> "Protection":
+def with_address(chosen: Protection, *, may_ask: bool) -> Protection:
     """Return the choice with the address for alerts, which only a terminal asks for."""
     from haop.core.operations.init import Protection
 
@@ -121,7 +121,7 @@ def _is_on_terminal() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_have_backups: bool) -> "Protection":
+def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_have_backups: bool) -> Protection:
     from haop.backup import folder
     from haop.core.operations.init import Protection
 

@@ -69,7 +69,7 @@ def register(root: typer.Typer) -> None:
     root.command("restore-point")(restore_point)
 
 
-def carry_out(ctx: typer.Context, request: "Request", *, yes: bool, as_json: bool) -> None:
+def carry_out(ctx: typer.Context, request: Request, *, yes: bool, as_json: bool) -> None:
     """Run the restore that a request asks for, and print its plan or its outcome."""
     from haop.cli.restore import partial
     from haop.restore import request as requests

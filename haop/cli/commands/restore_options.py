@@ -35,18 +35,18 @@ LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_
 StoreTimeOption = Annotated[str | None, typer.Option("--store-as-of", metavar="TIME", help=_STORE_TIME_HELP)]
 
 
-def given_options(parameters: "Mapping[str, Any]") -> set[str]:
+def given_options(parameters: Mapping[str, Any]) -> set[str]:
     """Return the names of the parameters that the command line has set."""
     present = {name: value for name, value in parameters.items() if value not in (None, (), [])}
     return {name for name, value in present.items() if value is not False or name in _WITH_NEGATION}
 
 
-def has_target(parameters: "Mapping[str, Any]") -> bool:
+def has_target(parameters: Mapping[str, Any]) -> bool:
     """Return whether a command's parameters name a target."""
     return bool(given_options(parameters) & {*TARGETS, "latest"})
 
 
-def listing_command(tables: "Sequence[str]", database: str | None) -> str:
+def listing_command(tables: Sequence[str], database: str | None) -> str:
     """Return the command that lists the changes of these tables."""
     words = ["haop", "backup", "changes"]
     for name in tables:
@@ -64,7 +64,7 @@ def parse_target(
     *,
     latest: bool,
     listing: str = "haop backup changes",
-) -> "Target":
+) -> Target:
     """Return the recovery target of these options. `listing` is the command that helps to find one.
 
     Raises:
@@ -94,7 +94,7 @@ def parse_target(
     return Target(values.moment("--to-time", time) if time else None, position, name, commit)
 
 
-def parse_commits(text: str) -> "CommitRange":
+def parse_commits(text: str) -> CommitRange:
     """Return the commits of an undo. Raises `Refused` if the text cannot be read."""
     from haop.backup.commit import CommitRange
 
@@ -105,12 +105,12 @@ def parse_commits(text: str) -> "CommitRange":
         raise Refused(f"cannot read {text!r}", hint=hint) from error
 
 
-def parse_store_time(text: str | None) -> "datetime | None":
+def parse_store_time(text: str | None) -> datetime | None:
     """Return the time that --store-as-of names, if the option was given."""
     return None if text is None else values.moment("--store-as-of", text)
 
 
-def parse_source(parameters: "Mapping[str, Any]") -> "Source":
+def parse_source(parameters: Mapping[str, Any]) -> Source:
     """Return the state that a command's parameters name for a whole cluster; without a target, the latest."""
     from haop.restore.request import Source
 

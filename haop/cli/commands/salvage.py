@@ -84,10 +84,10 @@ def remove(
     from haop.cli.output.salvage import description, removed
     from haop.core.operations import salvage
 
-    if bool(names) == bool(older):
-        raise Refused("give either names or --older", hint="haop salvage list")
     before = _moment_of_age(older) if older else None
     project = open_cluster(ctx, changing="salvage remove").project
+    if bool(names) == bool(older):
+        raise Refused("give either names or --older", hint="haop salvage list")
     if before:
         kept = tuple(wal for wal in salvage.list_folders(project) if wal.kept_at < before)
     else:
@@ -99,7 +99,7 @@ def remove(
     show(removed(kept, salvage.size(project)))
 
 
-def _moment_of_age(text: str) -> "datetime":
+def _moment_of_age(text: str) -> datetime:
     from haop.model.values import minutes_or_months
 
     if count := minutes_or_months(text):

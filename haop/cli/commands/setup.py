@@ -126,7 +126,7 @@ def init(
     show(initialised(done, directory))
 
 
-def _init_with_store(ctx: typer.Context, root: Path, directory: Path, options: "InitOptions", offsite: str) -> None:
+def _init_with_store(ctx: typer.Context, root: Path, directory: Path, options: InitOptions, offsite: str) -> None:
     from haop.backup.store.setup import Owner
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output.setup import initialised

@@ -71,7 +71,7 @@ class RunOptions:
             except UnicodeEncodeError as error:
                 raise Refused("--approved-by, --ticket and --reason: not valid UTF-8") from error
 
-    def drill_options(self) -> "DrillOptions":
+    def drill_options(self) -> DrillOptions:
         """Convert the command-line options into `DrillOptions`.
 
         Raises:
@@ -127,7 +127,7 @@ def _read_script(file: Path) -> str:
     return text
 
 
-def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *, all_possible: bool = False) -> None:
+def run(ctx: typer.Context, drills: tuple[Drill, ...], options: RunOptions, *, all_possible: bool = False) -> None:
     """Run drills once the cluster is healthy and the operator has agreed; show the report, or a table of several.
 
     Args:
@@ -148,7 +148,7 @@ def run(ctx: typer.Context, drills: "tuple[Drill, ...]", options: RunOptions, *,
     plan = request.possible(cluster, wanted, skip_others=all_possible)
     first = request.confirm(cluster, plan, options.max_outage, terminal)
 
-    def report(suite: "Suite") -> None:
+    def report(suite: Suite) -> None:
         try:
             page = outputs.write(cluster.project, suite, options.output)
         finally:  # files first: the terminal may be closed; the results are shown even if a file is not written

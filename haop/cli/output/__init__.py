@@ -5,7 +5,7 @@ Every command imports this module, also for --help, so rich is imported only whe
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import typer
 
@@ -14,9 +14,9 @@ from haop.cli.json_output import print_document
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-Document: TypeAlias = Mapping[str, Any]
+type Document = Mapping[str, Any]
 # A line; something that rich lays out; or a call that prints in a way of its own, such as `styled`.
-Part: TypeAlias = "RenderableType | Callable[[], None]"
+type Part = RenderableType | Callable[[], None]
 _Entry = TypeVar("_Entry")
 
 
@@ -47,7 +47,7 @@ def show(result: Result | str, as_json: bool = False) -> None:
         raise typer.Exit(exit_code)
 
 
-def show_stream(
+def show_stream[Entry](
     entries: Iterable[_Entry], as_json: bool, text: Callable[[_Entry], None], document: Callable[[_Entry], Document]
 ) -> None:
     """Print each entry as it comes: with `text`, or as one line of JSON."""
@@ -60,7 +60,7 @@ def show_stream(
             text(entry)
 
 
-def show_live(frames: "Iterable[RenderableType]") -> None:
+def show_live(frames: Iterable[RenderableType]) -> None:
     """Fill the terminal with each frame as it comes."""
     from rich.live import Live
 
@@ -71,7 +71,7 @@ def show_live(frames: "Iterable[RenderableType]") -> None:
             live.update(frame, refresh=True)
 
 
-def styled(line: "RenderableType", style: str = "", *, err: bool = False) -> Part:
+def styled(line: RenderableType, style: str = "", *, err: bool = False) -> Part:
     """Return a line in a style. With `err` it is a remark on standard error, which --quiet omits."""
     from haop.cli.output.console import ERR, OUT
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TypeAlias
 
 from rich.table import Table
 
@@ -13,7 +12,7 @@ from haop.backup.store.findings import incomplete_since, lacking
 from haop.cli.output import Part, Result, styled
 from haop.model.text import elapsed, size
 
-Images: TypeAlias = Mapping[int, str]  # that `haop copy` needs for the backups of earlier major versions
+type Images = Mapping[int, str]  # that `haop copy` needs for the backups of earlier major versions
 _NO_IMAGES: Images = {}
 
 

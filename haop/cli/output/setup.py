@@ -53,7 +53,7 @@ def git_clean_warning(project: Project) -> Iterator[Part]:
         yield styled(f"  hint: {hint}", "dim", err=True)
 
 
-def joined(done: "Joined", working_folder: Path) -> Result:
+def joined(done: Joined, working_folder: Path) -> Result:
     root, spec = done.project.root, done.project.spec
     if service := spec.hosts and spec.application.service:
         step = f"on this machine {service} leads to {spec.name}; next, with any -f: docker compose up --detach"

@@ -42,7 +42,7 @@ _OTHER_LINES = 4  # the headings of the log and of the keys
 class Screen:
     """The status, with the last minute of writes and lag, and one node's log on request."""
 
-    def __init__(self, cluster: "Cluster") -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._names = [node.name for node in cluster.project.spec.nodes]
         self._positions = deque[tuple[float, int]](maxlen=_SAMPLES + 1)  # (time, the primary's LSN)
@@ -124,7 +124,7 @@ class Screen:
         return [*islice(self._cluster.runtime.logs([name], newest_first=True), count)][::-1]
 
 
-def watch(cluster: "Cluster") -> None:
+def watch(cluster: Cluster) -> None:
     """Draw the screen each second, until q or Ctrl-C.
 
     Raises:

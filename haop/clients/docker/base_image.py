@@ -17,7 +17,7 @@ class ImageHistory:
     layers: tuple[str, ...]
     steps: tuple[str, ...]
 
-    def is_built_on(self, base: "ImageHistory") -> bool:
+    def is_built_on(self, base: ImageHistory) -> bool:
         """Return whether only haop's steps follow those of `base`. Its layers alone also match an image in between.
 
         >>> built = ImageHistory(("a", "b", "c"), ("ADD", "RUN apt-get", "USER 0", "RUN pip"))

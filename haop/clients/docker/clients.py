@@ -12,11 +12,11 @@ from weakref import WeakSet
 if TYPE_CHECKING:
     from docker import APIClient
 
-_CLIENTS: "WeakSet[APIClient]" = WeakSet()
+_CLIENTS: WeakSet[APIClient] = WeakSet()
 _LOCK = threading.Lock()
 
 
-def register(client: "APIClient") -> None:
+def register(client: APIClient) -> None:
     with _LOCK:
         _CLIENTS.add(client)
 

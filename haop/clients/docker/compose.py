@@ -8,14 +8,11 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from haop.errors import BadConfiguration, CommandFailed, Refused
 from haop.model.service import Service
 from haop.model.text import shortened
 from haop.system.programs import run, watch
-
-T = TypeVar("T")
 
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
 _OLDEST = (2, 20)
@@ -75,7 +72,7 @@ def _without_env_values() -> Iterator[None]:
         raise
 
 
-def with_usable_builder(attempt: Callable[[Mapping[str, str]], T]) -> T:
+def with_usable_builder[T](attempt: Callable[[Mapping[str, str]], T]) -> T:
     """Run a Compose command, and repeat it with Docker's classic builder if Compose refuses the installed buildx.
 
     Compose 2.40.2 and later refuse that of Debian 13. `attempt` gets the variables to add to its environment.

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import docker
@@ -29,7 +29,6 @@ from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work
 from haop.system.waiting import NO_LIMIT_SECONDS, WorkProbe, wait_for_call, wait_until
 
-T = TypeVar("T")
 _LOG = logging.getLogger(__name__)
 # API 1.41 is that of Docker 20.10, the oldest version in Debian 12 and Ubuntu 22.04.
 _OLDEST_API = (1, 41)
@@ -146,7 +145,7 @@ def address_pool_hint(answer: str) -> str | None:
     )
 
 
-def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
+def with_retries[T](call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:
     """Call Docker, and retry for some seconds after a server error.
 
     While a container stops, requests fail with many different errors; a moment later Docker knows that it has stopped.

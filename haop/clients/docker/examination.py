@@ -99,7 +99,7 @@ def parse_data_directory(service: str, output: str) -> DiskFacts:
     fields = output.split()
     try:
         disk, size, free, mode, owner = fields[0], int(fields[1]), int(fields[3]), int(fields[-2], 8), fields[-1]
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise HaopError(f"cannot read the data directory of {service}: {' '.join(fields)}") from None
     mode &= 0o777  # PostgreSQL accepts the setgid bit, which a directory inherits
     return DiskFacts(

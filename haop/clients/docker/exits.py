@@ -76,7 +76,7 @@ class _Observer:
                     self._watch_exit(name, container)
                 for event in stream:
                     self._handle_event(event)
-            except (DockerException, requests.RequestException, OSError, ValueError):
+            except DockerException, requests.RequestException, OSError, ValueError:
                 pass  # Docker was stopped; the next stream reports the exits, or fails
             finally:
                 since, running = _now(), {} if self._until.is_set() else self._running()

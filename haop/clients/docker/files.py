@@ -266,7 +266,7 @@ class ContainerFiles:
         with self._archive(service, path) as archive:  # the answer to HEAD has no body, which would have the reason
             return {**archive.stat} if archive else None
 
-    def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes]:
         """Yield the bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read.
 
         Raises:
@@ -309,7 +309,7 @@ class ContainerFiles:
                 put = partial(self._containers.client.put_archive, container, str(folder.parent))
                 _until_whole(lambda: put(self._packed(service, paths, folder.name)))
 
-    def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes, None, None]:
+    def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes]:
         """Yield a tar stream of a folder with these files, created while they are read. The folder gets their owner."""
         for path in paths:
             with self._archive(service, path) as archive:
@@ -377,7 +377,7 @@ class ContainerFiles:
             yield container
 
 
-def _until_whole(attempt: Callable[[], T]) -> T:
+def _until_whole[T](attempt: Callable[[], T]) -> T:
     for _ in range(_ATTEMPTS - 1):
         with suppress(_ChangedError):
             return attempt()
@@ -415,7 +415,7 @@ def packed(contents: Mapping[PurePosixPath, str]) -> bytes:
     return packed.getvalue()
 
 
-def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes, None, None]:
+def _repacked(unpacked: tarfile.TarFile, folder: str) -> Generator[bytes]:
     member = unpacked.next()
     file = unpacked.extractfile(member) if member and member.isfile() else None
     if member and file:

@@ -113,7 +113,7 @@ def run_isolated(
     network: str = "none",
     user: str = "0",
     platform: str | None = None,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Run a program and stream its stdout. The container and its data are removed afterwards.
 
     Args:

@@ -53,7 +53,7 @@ class HostVolume:
     volume: str = ""  # its name; "" for a bind mount
 
     @classmethod
-    def of(cls, container: Mapping[str, Any], path: PurePosixPath) -> "HostVolume | None":
+    def of(cls, container: Mapping[str, Any], path: PurePosixPath) -> HostVolume | None:
         """Return the volume of a container that has this path; None if its folder is not accessible."""
         inside = [found for found in container["Mounts"] if path.is_relative_to(found["Destination"])]
         mount = max(inside, key=lambda found: len(found["Destination"]), default=None)
@@ -84,7 +84,7 @@ class HostVolume:
         with _direct_access(), self._opened(path) as file:
             return None if file is None else files.join_limited(iter(lambda: os.read(file, _CHUNK), b""), path)
 
-    def read_chunks(self, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, path: PurePosixPath, offset: int) -> Generator[bytes]:
         """Yield the chunks of a file from an offset on; nothing if it does not exist."""
         with _direct_access(), self._opened(path) as file:
             if file is not None:
@@ -132,16 +132,16 @@ class HostVolume:
         with _direct_access(), self._folder(path.parent) as folder:
             files.append_if_missing(folder, path.name, text)
 
-    def copy(self, path: PurePosixPath, to: "HostVolume", folder: PurePosixPath) -> None:
+    def copy(self, path: PurePosixPath, to: HostVolume, folder: PurePosixPath) -> None:
         """Copy a file into a folder, which is created with the same owner; does nothing if the file does not exist."""
-        with _direct_access(), self._opened(path) as file, to._folder(folder.parent) as parent:  # noqa: SLF001 - the same class
+        with _direct_access(), self._opened(path) as file, to._folder(folder.parent) as parent:
             if file is None:
                 return
             owner = os.fstat(file)
             with suppress(FileExistsError):
                 os.mkdir(folder.name, 0o700, dir_fd=parent)
                 os.chown(folder.name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
-            with to._folder(folder) as into:  # noqa: SLF001
+            with to._folder(folder) as into:
                 copied = os.open(path.name, _WRITE | os.O_CREAT | os.O_TRUNC, 0o600, dir_fd=into)
                 try:
                     _require(condition=stat.S_ISREG(os.fstat(copied).st_mode))

@@ -150,5 +150,5 @@ def _groups(process: int | str) -> bytes:
     try:
         with open(f"/proc/{process}/cgroup", "rb", buffering=0) as groups:  # noqa: PTH123 - see above
             return groups.read()
-    except (FileNotFoundError, ProcessLookupError):  # the process has exited
+    except FileNotFoundError, ProcessLookupError:  # the process has exited
         return b""

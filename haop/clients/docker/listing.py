@@ -6,14 +6,14 @@ stop Docker has answered. An inspection waits for that update, so narrow the lis
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import Any, TypeAlias
+from typing import Any
 
 import docker
 from docker.errors import NotFound
 
 from haop.clients.docker.engine import translate_errors
 
-Entry: TypeAlias = dict[str, Any]
+type Entry = dict[str, Any]
 
 
 def running(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:

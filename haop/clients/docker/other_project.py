@@ -73,7 +73,7 @@ class OtherProject:
                     waiting_for="the health check",
                 )
                 return bool(self._client.exec_inspect(started)["ExitCode"] == 0)
-            except (APIError, DeadlineExceeded):  # the container has ended meanwhile, or the check hangs
+            except APIError, DeadlineExceeded:  # the container has ended meanwhile, or the check hangs
                 return False
 
     def set_restart(self, container: Container, policy: str) -> None:

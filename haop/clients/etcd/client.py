@@ -240,7 +240,7 @@ def to_postgres_log_line(line: str) -> str:
         entry = dict(json.loads(line))
         at = datetime.fromisoformat(entry.pop("ts")).astimezone(UTC)
         level, message = _LEVELS.get(entry.pop("level"), "PANIC"), entry.pop("msg")
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return line
     text = " ".join([message, *(f"{key}={value}" for key, value in entry.items() if key not in _OMITTED)])
     return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03} UTC [1] {level}:  {' '.join(text.split())}"

@@ -168,7 +168,7 @@ class Notice:
     is_warning: bool = False
 
     @classmethod
-    def of(cls, found: psycopg.errors.Diagnostic) -> "Notice":
+    def of(cls, found: psycopg.errors.Diagnostic) -> Notice:
         """Return the notice for the fields of a message."""
         text = ": ".join(filter(None, (found.message_primary, found.message_detail)))
         return cls(text, found.message_hint, found.severity_nonlocalized == "WARNING")

@@ -162,7 +162,7 @@ def endpoint_in(conninfo: str) -> Endpoint | None:
     try:
         found = conninfo_to_dict(conninfo)
         return Endpoint(str(found["host"]), int(str(found.get("port", 5432))))
-    except (ProgrammingError, KeyError, ValueError):
+    except ProgrammingError, KeyError, ValueError:
         return None
 
 

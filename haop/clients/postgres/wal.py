@@ -14,7 +14,6 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import dropwhile
-from typing import TypeAlias
 
 from google_crc32c import value as crc32c
 
@@ -24,7 +23,7 @@ from haop.model.server import Fork
 from haop.model.versions import VERSIONS, UnknownFormat
 
 # Returns the bytes of a segment from an offset on, in chunks; nothing if the segment does not exist.
-Source: TypeAlias = Callable[[str, int], Generator[bytes, None, None]]
+type Source = Callable[[str, int], Generator[bytes]]
 
 _PAGE = struct.Struct("<HHIQI4x")  # magic, flags, timeline, address, remaining bytes of a record from the previous page
 _LONG = struct.Struct("<QII")  # system identifier, segment size, page size; only on a segment's first page
@@ -211,7 +210,7 @@ class Wal:
         """Yield the pages from an address on, starting with the first on which a record begins."""
         return dropwhile(lambda page: not page.begins_record, self._valid_pages(address))
 
-    def _valid_pages(self, address: int) -> Generator[_Page, None, None]:
+    def _valid_pages(self, address: int) -> Generator[_Page]:
         """Yield the pages from an address on, as long as their headers are valid."""
         before: _Page | None = None
         while True:
@@ -226,7 +225,7 @@ class Wal:
             if address % self._layout.segment or address == number * self._layout.segment + offset:
                 return
 
-    def _pages(self, name: str, offset: int) -> Generator[bytes, None, None]:
+    def _pages(self, name: str, offset: int) -> Generator[bytes]:
         size, rest = self._layout.page, b""
         with closing(self._source(name, offset)) as pieces:
             for piece in pieces:

@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import TypeAlias
 
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.accounts import Accounts
@@ -27,7 +26,7 @@ from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 
-EngineFactory: TypeAlias = Callable[[Project, Secrets, Runtime, Accounts], Engine]
+type EngineFactory = Callable[[Project, Secrets, Runtime, Accounts], Engine]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +42,7 @@ class Cluster:
     backup_answers: dict[str, str] | None = None
 
     @classmethod
-    def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> "Cluster":
+    def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> Cluster:
         """Return the cluster of a project.
 
         With `exposed`, other users may be able to read `.env`; `secrets` replace it.
@@ -80,14 +79,14 @@ class Cluster:
             project, secrets, accounts, runtime, ENGINES[project.spec.engine](project, secrets, runtime, accounts)
         )
 
-    def edited(self, *edits: Edit) -> "Cluster":
+    def edited(self, *edits: Edit) -> Cluster:
         """Return the cluster with haop's own edits of its configuration files, which are yet to be applied.
 
         Raises `BadConfiguration` if the result is not valid.
         """
         return Cluster.of(loading.with_edits(self.project, *edits))
 
-    def in_its_role(self) -> "Cluster":
+    def in_its_role(self) -> Cluster:
         """Return the cluster with its configuration evaluated again, after it has begun or ceased to be a follower."""
         return Cluster.of(loading.with_rebuilt_spec(self.project))
 

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import TypeVar
 
 from haop.core.engines.base import Distributed, Engine, LockNeeds
 from haop.core.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration
@@ -13,7 +12,6 @@ from haop.core.state.records.pairing import Stage
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.server import Role
 
-T = TypeVar("T")
 # The first words of the events that outdate no plan. What the guard or Patroni does shows in the roles.
 _HARMLESS = {"acknowledge", "backup", "copy", "guard", "promotion", "restore-point"}
 
@@ -85,7 +83,7 @@ def held(
         _held.remove(own)
 
 
-def ask(question: Callable[[], T]) -> T:
+def ask[T](question: Callable[[], T]) -> T:
     """Release the command's locks, ask the question, take the locks again, and return the answer.
 
     After a no, changed roles of the nodes do not matter.

@@ -28,7 +28,7 @@ class Route:
     address: Endpoint  # with the port 0: the one that the container's HAOP_PORT names
     failure: Finding  # its message is continued by the reason
     inside: str | None = None  # the service from whose container it is reached; None: from this machine
-    engine: "Containers | None" = None  # that has the container, if the runtime does not place it
+    engine: Containers | None = None  # that has the container, if the runtime does not place it
     pooled: bool = False
 
 

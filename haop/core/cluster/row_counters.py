@@ -27,7 +27,7 @@ def written_rows(cluster: Cluster, since: str) -> str:
             for name, link in sessions.each_database(cluster)
             for table, rows in link.execute(query("written_rows"))
         ]
-    except (NoPrimary, ConnectionFailed):
+    except NoPrimary, ConnectionFailed:
         return _UNKNOWN_ROWS
     if not found:
         return _UNKNOWN_ROWS

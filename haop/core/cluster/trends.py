@@ -113,7 +113,7 @@ def read(project: Project) -> History:
     """Return the stored samples; none if the file is missing or damaged."""
     try:
         samples = [_parsed(each) for each in TRENDS.read_if_intact(project) or ()]
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         samples = []
     return History(samples, SYSTEM_CLOCK.now().timestamp())
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Literal, Protocol, TypeAlias, TypeVar, runtime_checkable
+from typing import Literal, Protocol, TypeVar, runtime_checkable
 
 from haop.errors import HaopError
 from haop.model.finding import Finding
@@ -26,10 +26,10 @@ QUIET_SECONDS = 1.5  # a standby that confirms no new WAL for this long counts a
 SETTLED_SECONDS = 5.0
 REJOIN_SECONDS = 300.0  # time for a node to replay, or to be rewound, before it streams
 # Called with each event ("fenced", "promoted", ...) and its node, as soon as it has happened.
-EventCallback: TypeAlias = Callable[[str, str], None]
+type EventCallback = Callable[[str, str], None]
 
 # What a command needs to take the lock of a cluster over several hosts.
-LockNeeds: TypeAlias = Literal[
+type LockNeeds = Literal[
     "needs etcd",
     "etcd may be down",  # the command may start before etcd does
     "etcd may be full",  # or down; the command writes nothing there
@@ -162,7 +162,7 @@ class Engine(Protocol):
         """Return the role in which a running or stopped node would start with its data; None if it has no data."""
 
     @property
-    def guard_operations(self) -> "GuardOperations | None":
+    def guard_operations(self) -> GuardOperations | None:
         """The operations that the guard uses; None if the engine fails over by itself."""
 
 
@@ -170,13 +170,13 @@ class Engine(Protocol):
 class Replicating(Engine, Protocol):
     """An engine with standbys, which changes the roles of its nodes."""
 
-    def switchover(self, to: str | None) -> Move["Switch", tuple[str, ...]]:
+    def switchover(self, to: str | None) -> Move[Switch, tuple[str, ...]]:
         """Move the primary role to a standby. The result has a sentence for each standby that is not streaming yet."""
 
-    def failover(self, to: str | None, *, accept_loss: bool = False) -> Move["Promotion", "Promotion"]:
+    def failover(self, to: str | None, *, accept_loss: bool = False) -> Move[Promotion, Promotion]:
         """Replace a failed primary; with `accept_loss`, even if acknowledged writes may be lost."""
 
-    def rejoin(self, node: str) -> Move["Rejoining", str]:
+    def rejoin(self, node: str) -> Move[Rejoining, str]:
         """Make a node a standby of the primary. The result says how."""
 
     def rebuild(self, node: str) -> Move[str, str]:
@@ -333,7 +333,7 @@ class GuardOperations(Protocol):
 
     def fail_over(
         self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
-    ) -> "Promotion":
+    ) -> Promotion:
         """Fence the failed primary, salvage its WAL, and promote a standby.
 
         Unless `certain`, promote only a standby that has all acknowledged writes.

@@ -145,7 +145,7 @@ def differs(opened: Project) -> bool:
         return False
     try:
         return any(reading.read_as_saved(opened.root / name) != opened.text(name) for name in (CONFIG, ENV))
-    except (OSError, UnicodeError, reading.LimitError):
+    except OSError, UnicodeError, reading.LimitError:
         return True
 
 
@@ -218,7 +218,7 @@ def _adopted_service_facts(opened: Project) -> Iterator[_Fact]:
         return
     try:
         endpoint = reading.parse(reading.read_text(opened.root / CONFIG)).get("endpoint", {})
-    except (OSError, ValueError):  # `load_folder` says why
+    except OSError, ValueError:  # `load_folder` says why
         return
     if isinstance(endpoint, dict) and endpoint.get("service") != service:
         keys = ["endpoint.service", "endpoint.port", "endpoint.stop_with_stack"] if endpoint else ["endpoint"]

@@ -43,7 +43,7 @@ from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.files import sync_folder
+from haop.system.files import file_type, sync_folder
 
 # Under [backup]. They are no defaults, so that an existing project keeps its schedule.
 NEW_BACKUP_KEYS: Mapping[str, Any] = {"keep_weekly": 4, "keep_monthly": 3}
@@ -97,7 +97,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     """
     try:
         folder = folder.resolve()
-        present = (folder / CONFIG).exists()
+        present = file_type(folder / CONFIG)
     except OSError as error:
         raise Refused(f"cannot read {folder}: {error.strerror}", hint="choose another folder") from error
     if present:

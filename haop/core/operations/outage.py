@@ -22,7 +22,7 @@ from haop.model.status import blocked_ports_message
 from haop.system.progress import Progress
 
 NO_PRIMARY = "no primary"
-_WATCHING: ContextVar["Outage | None"] = ContextVar("watching", default=None)  # the outermost one
+_WATCHING: ContextVar[Outage | None] = ContextVar("watching", default=None)  # the outermost one
 
 
 class Outage:

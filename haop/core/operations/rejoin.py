@@ -1,14 +1,13 @@
 """`haop rejoin` and `haop rebuild`: make a node a standby of the primary, by a rewind or by a new clone."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from haop.core.cluster import Cluster
 from haop.core.engines.base import EventCallback, Rejoining, ignore_event
 from haop.core.project.audit import audited
 from haop.system.progress import NO_PROGRESS, Progress
 
-Seed: TypeAlias = Callable[[Cluster, str, Progress], list[str]]
+type Seed = Callable[[Cluster, str, Progress], list[str]]
 
 
 def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:

@@ -87,7 +87,7 @@ def _read_folder(folder: Path) -> DiscardedWal:
     try:
         meta = json.loads((folder / "meta.json").read_text(encoding="utf-8"))
         at = datetime.strptime(meta["kept_at"], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         meta, at = {}, datetime.fromtimestamp(folder.stat().st_mtime, UTC)
     return DiscardedWal(
         name=folder.name,

@@ -41,7 +41,7 @@ def require_memory(spec: ClusterSpec) -> None:
         return
     try:
         mmap.mmap(-1, buffers).close()  # as the server does; no page is touched
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         raise Refused(
             f"shared_buffers is {size(buffers)}, and the machine has {size(limit)}: no node could start",
             hint=_hint(spec, "at most a quarter of that"),

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import TypeAlias
 
 from haop.core.cluster import (
     Cluster,
@@ -42,8 +41,8 @@ from haop.system.waiting import in_background
 
 _LOG = logging.getLogger(__name__)
 
-_Examinations: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
-_Missing: TypeAlias = dict[str, Collection[DockerResource]]
+type _Examinations = Mapping[str, Callable[[], Iterable[Finding]]]
+type _Missing = dict[str, Collection[DockerResource]]
 
 
 @dataclass(frozen=True, slots=True)

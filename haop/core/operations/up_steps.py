@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeAlias
 
 from haop.core.cluster import Cluster, disks, orphans
 from haop.core.cluster.feature import Feature, features
@@ -31,9 +30,9 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 # Called with the planned restarts or removals, a line for each; returns whether they may be done.
-Consent: TypeAlias = Callable[[Sequence[str]], bool]
+type Consent = Callable[[Sequence[str]], bool]
 # Called with the changes that need a restart, and the outdated services; returns whether it has restarted them.
-Restart: TypeAlias = Callable[[Cluster, Restarts, Sequence[str]], bool]
+type Restart = Callable[[Cluster, Restarts, Sequence[str]], bool]
 
 
 def refuse(_plan: Sequence[str]) -> bool:

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePath
-from typing import TypeAlias
 
 from haop.core.project import CONFIG, ENV, Project, private_folder, project_folder
 from haop.core.state import declarations, directory
@@ -33,7 +32,7 @@ from haop.system import package, state_file
 from haop.system.files import sync_folder
 from haop.system.tolerance import tolerated
 
-Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
+type Files = Mapping[str, bytes]  # by their relative paths
 
 TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"

@@ -89,7 +89,7 @@ class Project:
             raise BadConfiguration(f"{path}: cannot be read ({error})") from error
 
     @property
-    def whole(self) -> "Project":
+    def whole(self) -> Project:
         """The project with all nodes and sidecars of `haop.toml`, even if the cluster is a follower and runs fewer."""
         return replace(self, spec=self.spec.whole or self.spec)
 
@@ -294,5 +294,5 @@ def actor() -> str:
     """Return the name of the user who runs haop, or who called sudo to run it."""
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return str(os.getuid())

@@ -1,6 +1,6 @@
 """The cluster's own certificate authority, and the certificates of its nodes (X.509, ECDSA P-256).
 
-They pass OpenSSL's strict verification (`-x509_strict`), which Python 3.13 uses by default. Certificates of older haop
+They pass OpenSSL's strict verification (`-x509_strict`), which Python uses by default. Certificates of older haop
 versions do not pass it. They are signed again with the same keys, so a client that trusts the old ones trusts the new.
 """
 
@@ -112,7 +112,7 @@ def _is_current(certificate: x509.Certificate, issuer: x509.Certificate | None =
         certificate.extensions.get_extension_for_class(x509.KeyUsage)
         certificate.extensions.get_extension_for_class(key_identifier)
         certificate.verify_directly_issued_by(issuer or certificate)
-    except (x509.ExtensionNotFound, ValueError, TypeError, InvalidSignature):
+    except x509.ExtensionNotFound, ValueError, TypeError, InvalidSignature:
         return False
     return certificate.not_valid_after_utc > datetime.now(UTC) + _RENEW_BEFORE
 

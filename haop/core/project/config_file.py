@@ -24,7 +24,7 @@ def save_edits(project: Project) -> None:
         edits = [edit for edit in project.edits if edit.file == name]
         try:
             edit_file(project.root / name, edits)
-        except (OSError, ValueError, Refused):
+        except OSError, ValueError, Refused:
             if not project.is_applied:
                 raise
             _LOG.warning("%s cannot be edited; to get the cluster's own, move it away, then: haop join", name)

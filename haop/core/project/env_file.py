@@ -77,7 +77,7 @@ def _with_raw_value(text: str, key: str, raw: str | None) -> str:
     return result
 
 
-def _rewrite_assignment(binding: "Binding", raw: str) -> str:
+def _rewrite_assignment(binding: Binding, raw: str) -> str:
     before, _, after = _split_assignment(binding)
     # Outside quotes, a # begins a comment only after a space.
     if raw.startswith("#"):
@@ -89,7 +89,7 @@ def _rewrite_assignment(binding: "Binding", raw: str) -> str:
     return before + raw + after
 
 
-def _split_assignment(binding: "Binding") -> tuple[str, str, str]:
+def _split_assignment(binding: Binding) -> tuple[str, str, str]:
     """Split an assignment into the text before the value, the raw value, and the text after the value."""
     text = binding.original.string
     before = _UP_TO_VALUE.match(text)
@@ -108,7 +108,7 @@ def _quoted(value: str) -> str:
     return f"'{escaped}'"
 
 
-def _bindings(text: str, *, keeps_ends: bool = False) -> list["Binding"]:
+def _bindings(text: str, *, keeps_ends: bool = False) -> list[Binding]:
     from dotenv.parser import parse_stream  # noqa: PLC0415 - not every command that imports this module needs it
 
     return [*parse_stream(io.StringIO(text.removeprefix("\ufeff"), newline="" if keeps_ends else None))]

@@ -276,7 +276,7 @@ def current_pause(project: Project, now: Moment | None = None) -> Pause | None:
         if not (found := PAUSE.read(project)):
             return None
         until = datetime.fromisoformat(found.until) if found.until else None
-    except (Damaged, OSError, ValueError):
+    except Damaged, OSError, ValueError:
         return Pause(why=f"{PAUSE.path(project).name} is unreadable", actor="an unknown user", at="an unknown time")
     if until is None:
         return found

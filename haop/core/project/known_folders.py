@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.core.project.base import Project
+from haop.system.files import file_type
 
 
 def remember(project: Project) -> None:
@@ -22,7 +23,7 @@ def remember(project: Project) -> None:
             links.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             links.mkdir(mode=0o700, exist_ok=True)
             link.symlink_to(project.root)
-            for gone in [each for each in links.iterdir() if not each.exists()]:
+            for gone in [other for other in links.iterdir() if not file_type(other)]:
                 gone.unlink()
 
 

@@ -204,7 +204,7 @@ def read_record(path: Path) -> Mapping[str, Any] | None:
         if not path.stat().st_size:  # no holder; the guard polls twice a second, and stat is faster
             return None
         record = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return record if isinstance(record, dict) else None
 

@@ -55,7 +55,7 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
     return _synced(project, _shared(project, silent))
 
 
-def _shared(project: Project, silent: Collection[str]) -> "SharedLosses | None":
+def _shared(project: Project, silent: Collection[str]) -> SharedLosses | None:
     """Return etcd's record; None on one machine, or if etcd does not answer."""
     if not project.spec.hosts or not (project.tls / "haop.key").exists():
         return None
@@ -67,7 +67,7 @@ def _shared(project: Project, silent: Collection[str]) -> "SharedLosses | None":
         return None
 
 
-def _synced(project: Project, shared: "SharedLosses | None") -> list[Loss]:
+def _synced(project: Project, shared: SharedLosses | None) -> list[Loss]:
     known = read(project)
     if shared is None:
         return known
@@ -113,7 +113,7 @@ def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding
         )
 
 
-def _discarded(project: Project, shared: "SharedLosses | None") -> list[Loss]:
+def _discarded(project: Project, shared: SharedLosses | None) -> list[Loss]:
     """Return the discarded commits that await `haop acknowledge`, the oldest first."""
     found = [*(DISCARDED_COMMITS.read_if_intact(project) or ())]
     if shared:

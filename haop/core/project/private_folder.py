@@ -57,7 +57,7 @@ def is_link(path: Path) -> bool:
     with suppress(PermissionError):
         try:
             status = folder.lstat()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return True
         is_trusted = status.st_uid in {0, os.geteuid(), path.lstat().st_uid} and not status.st_mode & 0o022
         if stat.S_ISDIR(status.st_mode) and is_trusted and os.access(folder, os.X_OK, effective_ids=True):

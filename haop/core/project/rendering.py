@@ -367,7 +367,7 @@ def _toml(text: str) -> str:
 
 
 @cache  # it takes longer to compile a template than to render it
-def _environment(*, escaping: bool = False) -> "Environment":
+def _environment(*, escaping: bool = False) -> Environment:
     """Return the Jinja environment of haop's templates.
 
     It finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`.

@@ -9,13 +9,13 @@ Each function raises `ConnectionFailed` if etcd does not answer.
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from haop.clients.etcd import client
 from haop.core.project import Project
 from haop.model.server import Fork
 
-Identity: TypeAlias = tuple[str, int, int, int | None]  # node, timeline, begin, end
+type Identity = tuple[str, int, int, int | None]  # node, timeline, begin, end
 
 
 @dataclass(frozen=True, slots=True)

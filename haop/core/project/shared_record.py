@@ -4,18 +4,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar, Generic, Self, TypeVar
+from typing import ClassVar, Self
 
 from haop.clients.etcd import client
 from haop.core.project import Project
 from haop.core.state.record import Record
 from haop.model.service import Endpoint
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class SharedRecord(Generic[T]):
+class SharedRecord[T]:
     """The place of the value. A subclass names the record, and the key below the cluster's prefix."""
 
     record: ClassVar[Record[T]]

@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
-Keys: TypeAlias = tuple[str | int, ...]  # from the top of the document; a number is an entry of an array of tables
+type Keys = tuple[str | int, ...]  # from the top of the document; a number is an entry of an array of tables
 
 
 @dataclass(frozen=True, slots=True)

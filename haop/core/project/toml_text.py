@@ -228,7 +228,7 @@ def _value_at(value: Any, keys: Keys) -> Any:
     try:
         for key in keys:
             value = value[key]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return None
     return value
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Generator, Iterator, Mapping, 
 from contextlib import AbstractContextManager, nullcontext
 from datetime import datetime
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 from haop.core.runtimes import work
 from haop.errors import HaopError, Refused
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from haop.clients.docker.containers import Containers
 
 # Announces a step that may take a while; the function that it yields reports progress.
-Step: TypeAlias = Callable[[str], AbstractContextManager[Callable[[str], None]]]
+type Step = Callable[[str], AbstractContextManager[Callable[[str], None]]]
 
 
 STOP_SECONDS = 120
@@ -144,7 +144,7 @@ class Runtime(Protocol):
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a service's script with these arguments, without a network, and yield its output.
 
         The script is stopped when the generator is closed.
@@ -163,21 +163,21 @@ class Runtime(Protocol):
     # The remaining members have defaults, because only some runtimes need them.
 
     @property
-    def data(self) -> "Data | None":
+    def data(self) -> Data | None:
         """The data and fence markers of the nodes; None if the engine manages them."""
         return None
 
     @property
-    def machines(self) -> "Machines | None":
+    def machines(self) -> Machines | None:
         """Host-level fault injection; None if all services are on this machine."""
         return None
 
     @property
-    def adopted_endpoints(self) -> "AdoptedEndpoints":
+    def adopted_endpoints(self) -> AdoptedEndpoints:
         """The endpoints that run as the application's adopted service; only for a cluster over hosts."""
         raise HaopError("the cluster does not run on several hosts")
 
-    def containers(self, name: str) -> "Containers":
+    def containers(self, name: str) -> Containers:
         """Return the containers on the machine of a service; only for a deployment `in_containers`."""
         raise HaopError(f"{name} does not run in a container")
 
@@ -210,7 +210,7 @@ class Runtime(Protocol):
         """Connect a node again, if it was disconnected."""
         return
 
-    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes]:
         """Run a job's script on a node's disk with the nodes' PostgreSQL binaries, and yield its output.
 
         It is stopped when the generator is closed.
@@ -369,7 +369,7 @@ class AdoptedEndpoints(Protocol):
     """The endpoints that run as an application's adopted service, on any host and on this machine."""
 
     @property
-    def local(self) -> "Containers":
+    def local(self) -> Containers:
         """The containers of this machine."""
 
     def provide(self, service: Service, *, only_here: bool = False) -> None:
@@ -378,7 +378,7 @@ class AdoptedEndpoints(Protocol):
     def states(self) -> Mapping[str, bool]:
         """Return whether the adopted service runs, for each machine that has its container."""
 
-    def running(self) -> Mapping[str, "Containers"]:
+    def running(self) -> Mapping[str, Containers]:
         """Return the containers of each machine on which the adopted service runs."""
 
     def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
@@ -400,7 +400,7 @@ class Files(Protocol):
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         """Return the content of a file; None if it does not exist."""
 
-    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes]:
         """Yield the chunks of a file from an offset on; none if it does not exist.
 
         Close the generator to stop early.

@@ -42,7 +42,7 @@ def discard(folder: Path, names: Sequence[str]) -> None:
         shutil.rmtree(folder / name)
 
 
-def collect_from_container(containers: "Containers", name: str, folder: PurePosixPath, into: Path) -> Sequence[str]:
+def collect_from_container(containers: Containers, name: str, folder: PurePosixPath, into: Path) -> Sequence[str]:
     """Copy the WAL from a running or stopped container, as a tar stream; returns the names that were copied."""
     found: set[str] = set()
 
@@ -61,7 +61,7 @@ def collect_from_container(containers: "Containers", name: str, folder: PurePosi
     return containers.files.read_folder(name, folder, store_all)
 
 
-def discard_in_container(containers: "Containers", name: str, folder: PurePosixPath, names: Sequence[str]) -> None:
+def discard_in_container(containers: Containers, name: str, folder: PurePosixPath, names: Sequence[str]) -> None:
     """Remove the kept WAL with these names, if the container is running; else it stays for now."""
     found = containers.inspect(name)
     if found and found["State"]["Running"] and not found["State"]["Paused"]:

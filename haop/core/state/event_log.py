@@ -90,7 +90,7 @@ def _parse_line(line: bytes) -> Values | None:
     try:
         values: Values = json.loads(line.rpartition(b"\0")[2])  # a power cut leaves NUL bytes before the next line
         return {**values, "at": datetime.fromisoformat(values["at"])}
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return None
 
 

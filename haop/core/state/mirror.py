@@ -23,7 +23,7 @@ _CATCH_UP_FREE_BYTES = 2**30  # the same for `catch_up`, after which no node fre
 _ATTEMPTS, _RETRY_SECONDS = 2, 300.0  # each search may start a container
 _REMOVAL_SECONDS = 2.0  # within which `rm -r` of the whole folder reaches its marker
 _OUTDATED = "the newest records would not survive the loss of the cluster's state directory"
-_attached: dict[Path, "Mirror"] = {}
+_attached: dict[Path, Mirror] = {}
 
 
 class Mirror:

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from dataclasses import KW_ONLY, asdict, dataclass, replace
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, Generic, Protocol, Self, TypeAlias, TypeVar, cast
+from typing import Any, Protocol, Self, TypeVar, cast
 
 import msgspec
 
@@ -26,11 +26,10 @@ from haop.core.state import mirror
 from haop.errors import Refused
 from haop.migration.readers import documents, layouts
 from haop.system import state_file
-from haop.system.files import sync_folder
+from haop.system.files import file_type, sync_folder
 
 DOT_HAOP = ".haop"  # in the project folder
 
-T = TypeVar("T")
 U = TypeVar("U")
 
 
@@ -46,7 +45,7 @@ class Folders(Protocol):
         """The folder that commands share with the guard: the state directory, or without one `.haop`."""
 
 
-Where: TypeAlias = Folders | Path  # a container has no project, and names the one folder that it mounts
+type Where = Folders | Path  # a container has no project, and names the one folder that it mounts
 
 
 class Location(Enum):
@@ -125,7 +124,7 @@ class Entry:
 
     def exists(self, where: Where) -> bool:
         """Return whether the declared file or folder is on disk, for a project or below a folder; it is not read."""
-        return self.path(where).exists()
+        return bool(file_type(self.path(where)))
 
     def remove(self, where: Where) -> None:
         """Delete the entry durably, also from the mirror. Does nothing if the entry is missing."""
@@ -151,7 +150,7 @@ class Entry:
 
 
 @dataclass(frozen=True)
-class Record(Entry, Generic[T]):
+class Record[T](Entry):
     """A file with one typed value, which is replaced atomically. Values other than `str` and `bytes` are JSON."""
 
     content: type[T]
@@ -170,7 +169,7 @@ class Record(Entry, Generic[T]):
         path = self.path(where)
         try:
             return self.decode(path.read_bytes())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except (IsADirectoryError, RecursionError, ValueError) as error:
             if self.repair is None:
@@ -181,7 +180,7 @@ class Record(Entry, Generic[T]):
         """Return the stored value, or None if the file is missing, damaged or unreadable."""
         try:
             return self.read(where)
-        except (Damaged, OSError):
+        except Damaged, OSError:
             return None
 
     def write(self, where: Where, value: T | None) -> None:
@@ -220,7 +219,7 @@ class Record(Entry, Generic[T]):
         with locked_folder(self.path(where).parent):
             yield
 
-    def typed(self, content: type[U]) -> "Record[U]":
+    def typed(self, content: type[U]) -> Record[U]:
         """Return this record with a narrower type, which the declaring module cannot import."""
         return replace(cast("Record[U]", self), content=content)
 
@@ -249,7 +248,7 @@ class Record(Entry, Generic[T]):
         state_file.make_folder(path.parent, mode=0o700 if self.secret and "/" in self.name else 0o755)
 
 
-def converted(document: object, kind: type[T]) -> T:
+def converted[T](document: object, kind: type[T]) -> T:
     """Convert a parsed JSON document to a type such as a dataclass. Raises `ValueError` if it has another shape."""
     return msgspec.convert(document, kind)
 

@@ -42,7 +42,7 @@ def check(url: str, status: ClusterStatus) -> Check:
         return not_compared(f"{url}: {answer.problem}", hint="check that the application is running")
     try:
         document = json.loads(answer.body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return not_compared(f"{url}: the answer is not JSON", hint=_HINT)
     return judge(document, status, time.monotonic() - started)
 

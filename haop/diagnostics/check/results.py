@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
-from typing import Self, TypeAlias
+from typing import Self
 
 from haop.agent import maintenance
 from haop.model.finding import Finding
@@ -60,7 +60,7 @@ class NotRead:
     is_internal_error: bool = False  # a damaged value causes one, but so does a very large value
 
 
-Answer: TypeAlias = Contents | Unreadable | NotRead
+type Answer = Contents | Unreadable | NotRead
 
 
 @dataclass(frozen=True, slots=True)

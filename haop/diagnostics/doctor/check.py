@@ -3,14 +3,13 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import TypeAlias
 
 from haop.core.cluster import unmanaged_hints
 from haop.diagnostics.doctor.facts import Facts
 from haop.model import catalogue
 from haop.model.finding import Finding, Gap, Severity
 
-Results: TypeAlias = Iterable[Finding | Gap]
+type Results = Iterable[Finding | Gap]
 _CODE_OF_CHECK = ""  # `Check.examine` fills it in
 
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from haop.addons.pooler import feature as pooler
 from haop.addons.unreplicated.findings import for_doctor
@@ -30,10 +30,8 @@ from haop.model.status import ClusterStatus, NodeStatus, Unreachable
 from haop.system.waiting import in_background
 from haop.upgrade import stored_results
 
-T = TypeVar("T")
-
-DiskResults: TypeAlias = Mapping[str, DiskFacts | Gap]
-ContainerResults: TypeAlias = Mapping[str, ContainerFacts | Gap]
+type DiskResults = Mapping[str, DiskFacts | Gap]
+type ContainerResults = Mapping[str, ContainerFacts | Gap]
 
 
 class _Nodes(NamedTuple):
@@ -160,7 +158,9 @@ def _container_names(project: Project) -> list[str]:
     return [*_node_names(project), *own] if project.spec.deployment.in_containers else []
 
 
-def _with_one_reason(found: Mapping[str, T | Gap], servers: Mapping[str, ServerFacts | Gap]) -> Mapping[str, T | Gap]:
+def _with_one_reason[T](
+    found: Mapping[str, T | Gap], servers: Mapping[str, ServerFacts | Gap]
+) -> Mapping[str, T | Gap]:
     """`found`, with the gaps of each unreachable node replaced by its server's gap, so that one reason is reported."""
     down = {name: server for name, server in servers.items() if isinstance(server, Gap)}
     return {name: down.get(name, it) if isinstance(it, Gap) else it for name, it in found.items()}
@@ -182,7 +182,7 @@ def _stale(cluster: Cluster, observed: ClusterStatus) -> Mapping[str, str | Gap]
     return {"": found} if isinstance(found, Gap) else found
 
 
-def _attempt(read: Callable[[], T]) -> T | Gap:
+def _attempt[T](read: Callable[[], T]) -> T | Gap:
     """Call `read`, and return its result, or a gap with its error."""
     try:
         return read()
@@ -190,7 +190,7 @@ def _attempt(read: Callable[[], T]) -> T | Gap:
         return Gap(problem.message if isinstance(problem, HaopError) else str(problem), failed=True)
 
 
-def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]) -> dict[str, T]:
+def _in_parallel[T](nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]) -> dict[str, T]:
     with ThreadPoolExecutor(max_workers=len(nodes), thread_name_prefix="doctor") as pool:
         return dict(zip([node.name for node in nodes], pool.map(fetch, nodes), strict=True))
 
@@ -274,7 +274,7 @@ def _docker_machine(project: Project, cluster: Cluster) -> tuple[int, int] | Non
 
     try:
         return examination.machine(Containers(project.spec.name, cluster.secrets.cluster_id))
-    except (HaopError, ValueError):
+    except HaopError, ValueError:
         return None
 
 

@@ -6,7 +6,6 @@ import stat
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from haop.core.cluster import Cluster
 from haop.core.operations import render, salvage
@@ -27,8 +26,6 @@ from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.finding import Gap
 from haop.system import privileges
 from haop.system.programs import run
-
-T = TypeVar("T")
 
 # In `.haop`: folders, keys and passwords that only their owner may read.
 _PRIVATE = (
@@ -115,14 +112,14 @@ def _logs(project: Project) -> Iterator[tuple[str, int]]:
             yield node.name, (NODE_FOLDERS.path(project) / node.name / "log").lstat().st_size
 
 
-def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[T, ...]:
+def _as_server_user[T](project: Project, read: Callable[[], Iterator[T]]) -> tuple[T, ...]:
     """Examine the nodes' folders with the rights of the servers' user, so that no link leads to root's files."""
     if project.spec.deployment.in_containers:
         return ()
     try:
         with preflight.server_user(project).files():
             return tuple(read())
-    except (HaopError, OSError):  # no user to run the servers as: another check reports it
+    except HaopError, OSError:  # no user to run the servers as: another check reports it
         return ()
 
 

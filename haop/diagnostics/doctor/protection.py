@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import TypeAlias
 
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.store.verdict import obstacles_of_files
@@ -16,7 +15,7 @@ from haop.model.finding import NOT_EXAMINED, Gap, Severity
 from haop.model.hint import Hint, commands_of
 from haop.model.offsite_verdict import OffsiteAnswer
 
-Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
+type Obstacle = tuple[str, str]  # why not, and the next step
 
 _GUARD = ("guard-absent", "guard-stalled", "guard-no-runtime", "guard-paused")
 _FOLLOWER = (

@@ -19,6 +19,7 @@ from haop.core.state import directory
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
+from haop.system.files import file_type
 
 _DOCKER_SECONDS = 5
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
@@ -105,7 +106,7 @@ def _is_of_another_user(cluster_id: str, trace: Trace) -> bool:
     """Return whether a cluster whose state directory this user has not found belongs to another user."""
     state_directory = directory.for_cluster(cluster_id)
     try:
-        if state_directory and state_directory.is_dir() and not os.access(state_directory, os.X_OK):
+        if state_directory and file_type(state_directory) and not os.access(state_directory, os.X_OK):
             return True
         return trace.folder is not None and os.geteuid() not in {0, trace.folder.stat().st_uid}
     except OSError as error:

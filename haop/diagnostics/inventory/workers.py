@@ -12,11 +12,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, wait
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
-
-T = TypeVar("T")
 
 TIMEOUT_SECONDS = 10.0  # `haop status` takes longer only while it waits for something that does not answer
 _SILENCE_SECONDS = 2.0
@@ -24,7 +22,7 @@ _AT_ONCE = 16  # more would share the processors so thinly that healthy projects
 
 
 @dataclass(slots=True)
-class Task(Generic[T]):
+class Task[T]:
     """Work that yields ever more complete results. `result` is the latest one; None: there is nothing to report."""
 
     work: Callable[[], Iterable[T | None]]
@@ -74,7 +72,7 @@ class _Worker:
         """Take the next result, and return whether more may follow."""
         try:
             message = self.results.recv_bytes()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             return False
         self.task.result = msgspec.convert(json.loads(message), self.task.kind | None)
         return True

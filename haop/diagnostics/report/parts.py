@@ -12,7 +12,7 @@ from functools import partial
 from importlib import metadata
 from itertools import islice
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from haop import __version__
 from haop.core import project
@@ -30,7 +30,6 @@ from haop.model.config.table import SpecError
 from haop.model.service import State
 from haop.system import files, private_files
 
-T = TypeVar("T")
 Source = Callable[[], str]
 
 SECONDS = 60.0
@@ -187,7 +186,7 @@ class _Sources:
         for path in sorted((self._records / "drills").glob("*.json"))[-_DRILLS:]:
             try:
                 stored = dict(json.loads(_read(path)))
-            except (OSError, ValueError, TypeError):
+            except OSError, ValueError, TypeError:
                 unreadable.append(path.name)
                 continue
             kept = {
@@ -245,14 +244,14 @@ def _read(path: Path) -> str:
         return reading.normalise_text(saved_text.decode(file.read(), "replace"))
 
 
-def _attempt(read: Callable[[], T]) -> T | Exception:
+def _attempt[T](read: Callable[[], T]) -> T | Exception:
     try:
         return read()
     except Exception as error:  # noqa: BLE001 - the parts that need the value report it
         return error
 
 
-def _required(value: T | Exception) -> T:
+def _required[T](value: T | Exception) -> T:
     if isinstance(value, Exception):
         raise value
     return value

@@ -115,7 +115,7 @@ class Log:
     def successes(self, *, surviving: bool) -> Iterator[tuple[float, float]]:
         """When each acknowledged operation began and ended; with `surviving`, only for rows that survived."""
         acknowledged = self._outcomes.translate(_IS_ACKNOWLEDGED)
-        chosen = map(and_, acknowledged, self._survived) if surviving else acknowledged
+        chosen = map(and_, acknowledged, self._survived, strict=False) if surviving else acknowledged
         return compress(zip(self._begun, self._ended, strict=False), chosen)
 
     def _intern(self, text: str | None) -> int:
@@ -226,7 +226,7 @@ class Ledger:
     moments: list[ClusterEvent] = field(default_factory=list)
     pages: list[Page] = field(default_factory=list)
     write_targets: list[WriteTarget] = field(default_factory=list)
-    restoration: "Restoration | None" = None
+    restoration: Restoration | None = None
 
     @property
     def begun_at(self) -> float:

@@ -21,7 +21,7 @@ class Objectives:
     write_recovery_seconds: float = 5.0
     read_recovery_seconds: float = 1.0
     lost_writes: int = 0
-    by_drill: Mapping[str, "Objectives"] = field(default_factory=dict)  # overrides, by drill name
+    by_drill: Mapping[str, Objectives] = field(default_factory=dict)  # overrides, by drill name
 
     @classmethod
     def from_table(cls, table: Table) -> Self:
@@ -33,7 +33,7 @@ class Objectives:
             each.close()
         return replace(general, by_drill=parsed)
 
-    def of(self, drill: str) -> "Objectives":
+    def of(self, drill: str) -> Objectives:
         """Return the objectives of one drill, with its overrides."""
         return self.by_drill.get(drill, self)
 

@@ -33,7 +33,7 @@ class SidecarContext:
     owner: str
     databases: tuple[str, ...]  # All databases of haop.toml.
     max_connections: int  # The limit of each node.
-    sidecars: Mapping[str, "Sidecar"]  # All sidecars by name, including this one.
+    sidecars: Mapping[str, Sidecar]  # All sidecars by name, including this one.
     secrets: Mapping[str, str] = field(repr=False)  # The keys of `.env`, with their values.
     authority: str  # The certificate that clients trust, as PEM; "" if the servers have no TLS.
     require_tls: bool
@@ -63,7 +63,7 @@ class Sidecar:
     image: str | None
 
     @classmethod
-    def among(cls, sidecars: Mapping[str, "Sidecar"]) -> dict[str, Self]:
+    def among(cls, sidecars: Mapping[str, Sidecar]) -> dict[str, Self]:
         """Return the sidecars of this kind, or with this role, by name."""
         return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, cls)}
 

@@ -172,7 +172,7 @@ class ClusterSpec:
     hosts: HostsSpec = NO_HOSTS
     container: ContainerSpec | None = None  # the user's own, which is then the only node
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
-    whole: "ClusterSpec | None" = None  # of a follower: the cluster that it becomes
+    whole: ClusterSpec | None = None  # of a follower: the cluster that it becomes
 
     def as_follower(self) -> Self:
         """Return the specification that a follower runs: the first node, and the sidecars that watch or serve."""
@@ -448,7 +448,7 @@ def upgrade_hint(found: str, wanted: int) -> str:
     return f"; then: haop upgrade --to {wanted}" if found.isdigit() and int(found) < wanted else ""
 
 
-def _with_container(spec: _Spec, top: Table) -> _Spec:
+def _with_container[Spec: "ClusterSpec"](spec: _Spec, top: Table) -> _Spec:
     """Return the specification with the container of `[container]` as its only node."""
     return replace(
         spec,

@@ -52,14 +52,14 @@ class Table:
             if name not in self._known:
                 raise SpecError(self.key(name), f"unknown key{did_you_mean(name, self._known)}")
 
-    def table(self, name: str, *, required: bool = True) -> "Table":
+    def table(self, name: str, *, required: bool = True) -> Table:
         """Read the key `name` as a subtable."""
         value = self._take(name, {} if not required else None, "a table")
         if not isinstance(value, dict):
             raise SpecError(self.key(name), "expected a table")
         return Table(self.key(name), value, over_hosts=self.over_hosts)
 
-    def tables(self, name: str, *, required: bool = True) -> list["Table"]:
+    def tables(self, name: str, *, required: bool = True) -> list[Table]:
         """Read the key `name` as an array of tables."""
         value = self._take(name, None if required else [], "[[nodes]] tables")
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):

@@ -59,7 +59,7 @@ class _SandboxService(BackupService):
 
     def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         script = f"{self.sandbox.shared}/backup.sh"
         yield self.sandbox.run("sh", script, *arguments, variables=self.variables, report=listen).encode()
 

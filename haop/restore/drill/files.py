@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from haop.application import path_origins, yaml_nodes
 from haop.application.data_directory import patterns_in
@@ -28,7 +28,6 @@ from haop.restore.drill.scratch import Needs, Scratch
 from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.system import package
 
-T = TypeVar("T")
 Listed = Mapping[str, Any]  # a container, as Docker lists it
 
 _COMPOSE_FILES, _ENV_FILES = (f"com.docker.compose.project.{each}" for each in ("config_files", "environment_file"))
@@ -200,7 +199,7 @@ def _declared_image(text: str, service: str) -> str:
         node = yaml_nodes.parse(text)
         for key in (0, "services", service, "image"):
             node = node.entries()[key]
-    except (yaml_nodes.YamlError, KeyError):
+    except yaml_nodes.YamlError, KeyError:
         return ""
     return node.text
 
@@ -253,7 +252,7 @@ def _exists(scratch: Scratch, location: str) -> bool:
     return volumes.exists(scratch.docker.client, location)
 
 
-def _run(
+def _run[T](
     scratch: Scratch,
     stored: StoredFiles,
     reserve: int,

@@ -197,7 +197,7 @@ class _Steps:
     def _reporting(self, prefix: str) -> Iterator[None]:
         try:
             yield
-        except (Unanswered, HostUnreachable):  # of production, and not of the store
+        except Unanswered, HostUnreachable:  # of production, and not of the store
             raise
         except HaopError as error:
             self._scratch.check()

@@ -67,7 +67,7 @@ class Needs:
 
     purpose: str
     reserve: int = 0  # bytes; 0: it writes next to nothing, and may run on a disk that has less
-    beside: "Sandbox | None" = None  # whose shared folder it uses
+    beside: Sandbox | None = None  # whose shared folder it uses
     image: str
     capabilities: Sequence[str] = ()
     network: str = "none"

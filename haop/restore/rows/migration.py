@@ -28,7 +28,7 @@ class Migration:
     dropped: Collection[str] = frozenset()
     retyped: Mapping[str, str] = field(default_factory=dict)  # the earlier type, by the live name
 
-    def __or__(self, other: "Migration") -> "Migration":
+    def __or__(self, other: Migration) -> Migration:
         return Migration(
             {*self.added, *other.added}, {*self.dropped, *other.dropped}, {**self.retyped, **other.retyped}
         )

@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TypeAlias
 
 from haop.backup.changes import timescale
 from haop.backup.changes.names import record as record_names
@@ -45,7 +44,7 @@ _LOCKS = """
 _SCHEMAS = "SELECT nspname FROM pg_namespace WHERE oid IN (SELECT extnamespace FROM pg_extension) ORDER BY 1"
 
 # Gets the live marks of the tables and their parents, and the tables in which live rows are known by key alone.
-FindReuse: TypeAlias = Callable[[BoundedConnection, Comparison, dict[int, Marks], set[int]], Reuse]
+type FindReuse = Callable[[BoundedConnection, Comparison, dict[int, Marks], set[int]], Reuse]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -35,14 +35,14 @@ class Marks(NamedTuple):
     sequence_files: Sequence[int]
     steps: Mapping[str, int | None]  # by sequence
 
-    def is_restarted_in(self, later: "Marks") -> bool:
+    def is_restarted_in(self, later: Marks) -> bool:
         """Return whether a sequence has got a new file, as by RESTART, or was set back."""
         pairs = ((then, later.steps.get(sequence)) for sequence, then in self.steps.items())
         is_behind = any(now < then - _LOGGED_AHEAD for then, now in pairs if then is not None and now is not None)
         before, after = {*self.sequence_files}, {*later.sequence_files}
         return is_behind or bool(before - after and after - before)  # a dropped partition only takes a file away
 
-    def is_rewritten_in(self, later: "Marks") -> bool:
+    def is_rewritten_in(self, later: Marks) -> bool:
         """Return whether the table, or one of its partitions, has got a new file."""
         return bool({*self.files} - {*later.files})
 

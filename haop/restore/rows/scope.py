@@ -43,7 +43,7 @@ class Commits:
     count: int = 0
     first: list[Commit] = field(default_factory=list)
 
-    def add(self, other: "Commits") -> None:
+    def add(self, other: Commits) -> None:
         self.count += other.count
         self.first = sorted([*self.first, *other.first], key=lambda each: each.lsn)[:_COMMITS_NAMED]
 
@@ -82,7 +82,7 @@ class Scope(Work):
         """Return the OIDs of some live tables, with those that they had before haop brought them back."""
         return {*tables, *(oid for oid, each in self.successors.items() if each.oid in tables)}
 
-    def with_successors(self, successors: Mapping[int, Successor]) -> "Scope":
+    def with_successors(self, successors: Mapping[int, Successor]) -> Scope:
         """Return the scope for a database in which haop has brought back some tables."""
         scope = replace(self, successors=successors)
 

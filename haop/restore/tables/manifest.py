@@ -125,7 +125,7 @@ class Manifest:
     size: int = 0  # in bytes, of the tables in the recovered server
 
     @classmethod
-    def parse(cls, text: bytes) -> "Manifest":
+    def parse(cls, text: bytes) -> Manifest:
         """Parse the JSON that describes the objects in a dump of restored tables."""
         found = json.loads(text)
         found["objects"] = [

@@ -482,7 +482,7 @@ def _resumable(folder: Path, record: AdoptionRecord) -> Iterator[None]:
     """Turn refusals into errors, because something was changed, and add a hint on how to resume."""
     try:
         yield
-    except (_RehearsalFailed, _Undone, PlacementFailed):
+    except _RehearsalFailed, _Undone, PlacementFailed:
         raise
     except HaopError as error:
         hint = "run it again to resume: " + record.command(folder)

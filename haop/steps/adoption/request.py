@@ -37,7 +37,7 @@ def command_prefix(root: Path, plan: AdoptionPlan | AdoptionRecord | None = None
     """Return `haop`, with -C unless the working directory leads to the project after the adoption."""
     try:
         is_found = location.find(Path.cwd()) == root
-    except (Refused, OSError):
+    except Refused, OSError:
         is_found = Path.cwd() == (root.parent if plan and plan.override else root)
     return "haop" if is_found else f"haop -C {quote(short_path(root))}"
 

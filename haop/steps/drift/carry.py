@@ -33,9 +33,9 @@ if TYPE_CHECKING:
 class _Edits:
     """The edits that `haop up` has found, or those that it carries over."""
 
-    service: "Service | None" = None
+    service: Service | None = None
     of_service: Sequence[Drift] = ()
-    image: "ServiceImage | None" = None
+    image: ServiceImage | None = None
     altered: Sequence[Drift] = ()  # by ALTER SYSTEM
 
     @property

@@ -66,7 +66,7 @@ class Drift:
 class Comparison:
     """The keys of a service beside those of the cluster."""
 
-    service: "Reading"
+    service: Reading
     cluster: Mapping[str, str]
     major: int
     definitions: Mapping[str, Definition]  # of the settings; empty without a primary
@@ -148,7 +148,7 @@ class Comparison:
         return Baseline(service, cluster, written={k: v for k, v in baseline.written.items() if k not in settled})
 
 
-def settings_left_behind(spec: ClusterSpec, server: "OldServer", definitions: Mapping[str, Definition]) -> list[str]:
+def settings_left_behind(spec: ClusterSpec, server: OldServer, definitions: Mapping[str, Definition]) -> list[str]:
     """Return the cluster's settings that the single container lacks after an undo, without their secrets."""
     from haop.steps.adoption import rules  # noqa: PLC0415 - takes 15 ms; `haop status` loads this module
 

@@ -41,7 +41,7 @@ def of_containers(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         yield from _of_service(cluster, status, found)
 
 
-def _of_service(cluster: Cluster, status: ClusterStatus, found: "Service") -> Iterator[Finding]:
+def _of_service(cluster: Cluster, status: ClusterStatus, found: Service) -> Iterator[Finding]:
     """Yield the findings about the edits of the adopted service that have not reached PostgreSQL."""
     from haop.steps.drift import service  # noqa: PLC0415 - as above
 
@@ -71,7 +71,7 @@ def cuts_off(drift: Drift) -> bool:
     return drift.key == DEFAULT_NETWORK and drift.value is not None
 
 
-def _image_changed(service: str, image: "ServiceImage", major: int) -> Finding:
+def _image_changed(service: str, image: ServiceImage, major: int) -> Finding:
     change = f"a pull or a build has changed the image {image.name} of {service}"
     if not image.has_nodes_name:
         change = f"your Compose file has the image {image.name} for {service}"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from haop.steps.drift.service import Service
 
 
-def findings(cluster: Cluster, status: ClusterStatus, service: "Service | None") -> Iterator[Finding]:
+def findings(cluster: Cluster, status: ClusterStatus, service: Service | None) -> Iterator[Finding]:
     """Yield an error for each lost mount while a node is down, else a note. `service`: the adopted one, if readable."""
     spec = cluster.project.spec
     if not cluster.project.uses_folder or spec.hosts or not spec.deployment.in_containers:

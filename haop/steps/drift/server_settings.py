@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -9,6 +10,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.model import saved_text
 from haop.model.config import reading
+from haop.system.files import file_type
 
 _SHELLS = {"sh", "bash", "ash", "dash"}
 _SHORT_OPTIONS = {"-B": "shared_buffers", "-N": "max_connections", "-S": "work_mem", "-p": "port"}
@@ -31,7 +33,7 @@ class MountedFiles:
             return self.texts[str(path)]
         source = self.source(path)
         try:
-            if not source.is_file():  # a pipe would block
+            if not stat.S_ISREG(file_type(source)):  # a pipe would block
                 raise FileNotFoundError(path)
             return reading.normalise_text(saved_text.decode(source.read_bytes(), "replace"))
         except PermissionError:

@@ -124,7 +124,7 @@ def _from_files(cluster: Cluster, override: Override) -> tuple[Reading, dict[str
     try:
         with tempfile.TemporaryDirectory() as private:
             merged = without_override.configuration(override, Path(private), name)
-    except (HaopError, OSError):  # Compose reports its broken files, or a variable that this shell lacks
+    except HaopError, OSError:  # Compose reports its broken files, or a variable that this shell lacks
         return None
     of_image = {} if spec.hosts else image.variables(cluster, node_image(spec))
     config = merged["services"][name]

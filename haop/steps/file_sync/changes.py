@@ -3,11 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TypeVar
 
 from haop.steps.file_sync.rsync import Entry
-
-T = TypeVar("T")
 
 
 class Fate(Enum):
@@ -46,7 +43,7 @@ def parent_folders(path: str) -> Iterator[str]:
         yield path
 
 
-def batches(files: Iterable[T], size_of: Callable[[T], int], most_bytes: int, most_files: int) -> Iterator[list[T]]:
+def batches[T](files: Iterable[T], size_of: Callable[[T], int], most_bytes: int, most_files: int) -> Iterator[list[T]]:
     """Split files into lists within these limits. A larger file is a list by itself."""
     batch: list[T] = []
     total = 0

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from haop.core.project import CONFIG, ENV, Edit, Project, env_file, toml_text
 from haop.core.state.records import pairing
@@ -12,7 +12,7 @@ from haop.model.config import reading
 from haop.steps.follow import peer_files
 from haop.steps.peer.settings import TABLE
 
-_Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
+type _Key = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
 # The version and the image belong to the data that are here: `haop follow` changes them together.
 _LOCAL_KEYS = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("", "nodes")}

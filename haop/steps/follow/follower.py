@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TypeAlias
 
 from haop.application import database_service
 from haop.backup.config import archives
@@ -33,7 +32,7 @@ from haop.system.waiting import wait_until
 _STREAMING_SECONDS = 30.0
 
 # Called before a clone replaces the node's data; it raises `Refused` if they may be the only good copy of a table.
-SourceCheck: TypeAlias = Callable[[Cluster], object]
+type SourceCheck = Callable[[Cluster], object]
 
 
 def engine_of(cluster: Cluster) -> Following:

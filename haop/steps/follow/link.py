@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Pairing, Stage
@@ -36,8 +36,8 @@ from haop.system.tolerance import tolerated
 _LOG = logging.getLogger("haop.follow")
 _ROLE_PORT = 5433
 
-_Reader: TypeAlias = asyncio.StreamReader
-_Writer: TypeAlias = asyncio.StreamWriter
+type _Reader = asyncio.StreamReader
+type _Writer = asyncio.StreamWriter
 
 
 class Link:

@@ -105,7 +105,7 @@ class Serving:
         """
         try:
             yield
-        except (HaopError, OSError):
+        except HaopError, OSError:
             if (stage := pairing.stage_of(self._project.records)) and stage.claims_writes:
                 with tolerated("the application was not started", HaopError, OSError):
                     self.serve(Cluster.of(desired_configuration.applied_project(self._project.root).whole))

@@ -181,7 +181,7 @@ class ContainerRuntime(ComposeRuntime):
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a service's script in the container's present image. Data for the node go to a volume of haop."""
         service = replace(service, image=self._fitting_image() or service.image)
         if node != NODE:
@@ -205,7 +205,7 @@ class ContainerRuntime(ComposeRuntime):
             if not is_staged:
                 helpers.remove_volume(self.stack.containers, self.staging_volume)
 
-    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes]:
         """Run a job on the restored data in haop's volume; the container's own data are not mounted."""
         return helpers.run_isolated(
             self.stack.containers,

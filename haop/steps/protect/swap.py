@@ -116,7 +116,7 @@ def _fill(runtime: ContainerRuntime) -> Swap:
 def _cancelled_on_error(runtime: ContainerRuntime) -> Iterator[None]:
     try:
         yield
-    except (HaopError, OSError, KeyboardInterrupt):
+    except HaopError, OSError, KeyboardInterrupt:
         with defer_signals(), tolerated("the restore could not be cancelled"):
             if swap := SWAP.read(runtime.stack.project):
                 _cancel(runtime, swap)

@@ -67,7 +67,7 @@ DRIVERS = (
 @dataclass
 class Client:
     name: str
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
     acknowledged: list[str] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
     node: str | None = None  # the node that answered the last attempt; None after an error

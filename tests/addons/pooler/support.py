@@ -50,7 +50,7 @@ class Client:
             link.close()
 
 
-def connect(conninfo: str) -> "psycopg.Connection[tuple[object, ...]]":
+def connect(conninfo: str) -> psycopg.Connection[tuple[object, ...]]:
     """Open an application session that uses no prepared statements."""
     return psycopg.connect(conninfo, autocommit=True, prepare_threshold=None)
 

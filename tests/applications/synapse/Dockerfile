@@ -1,5 +1,5 @@
 # Synapse, a Matrix server: Python, with the driver psycopg2.
-FROM python:3.13-slim
+FROM python:3.15-slim
 
 # No pinned versions (DL3013): the test is of the release that a user gets.
 # hadolint ignore=DL3013

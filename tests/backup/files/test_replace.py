@@ -77,7 +77,7 @@ def stack():
         write(made.folder / "single.db", "")
         mounts = {"web": ["state:/state"], "single": ["./single.db:/single.db"]}
         services = {
-            name: {**SLEEPER, "image": "python:3.13-slim", "command": ["python3", "-c", SERVER, file]}
+            name: {**SLEEPER, "image": "python:3.15-slim", "command": ["python3", "-c", SERVER, file]}
             | {"volumes": mounts[name]}
             for name, file in FILES.items()
         }

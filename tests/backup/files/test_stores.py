@@ -37,7 +37,7 @@ __all__ = ["files", "store"]  # fixtures
 
 def test_base_of_the_image_names_a_debian_with_restic_of_0_17_or_newer():
     # That version has brought --insecure-no-password, and the exit codes 10 and 11. Debian 12 has 0.14.
-    assert "\nFROM python:3.13-slim-trixie\n" in (CHECKOUT / "compose/monitoring/Dockerfile").read_text()
+    assert "\nFROM python:3.15-slim-trixie\n" in (CHECKOUT / "compose/monitoring/Dockerfile").read_text()
 
 
 def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):

@@ -16,8 +16,6 @@ from tests.cli.every_command.table import CHANGING, LOOKING, LOOKING_IN_A_LOCAL_
 from tests.conftest import require_bindir
 from tests.releases.names import commands
 
-pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
-
 # The states in which each sequence runs: on Compose in CI, on Compose in the matrix, and on processes.
 SPREAD = {
     "switchover": ([UNPACKED], [], [EDITED, BROKEN]),

@@ -29,7 +29,7 @@ def docker(*arguments: str, stdin: str | None = None) -> str:
     return done.stdout + done.stderr
 
 
-def try_docker(*arguments: str, stdin: str | None = None) -> "subprocess.CompletedProcess[str]":
+def try_docker(*arguments: str, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ("docker", *arguments), capture_output=True, text=True, errors="replace", input=stdin, check=False
     )

@@ -162,14 +162,14 @@ def test_fence_fails_if_docker_wrongly_reports_an_exit(
 
 
 @pytest.fixture
-def sleeper() -> Iterator["subprocess.Popen[bytes]"]:
+def sleeper() -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen(("sleep", "600")) as process:
         yield process
         process.kill()
 
 
 def test_unrelated_process_with_reused_pid_is_not_killed(
-    sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
+    sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A mock: a test cannot make the kernel reuse a PID at the right moment."""
     container = uuid4().hex
@@ -182,7 +182,7 @@ def test_unrelated_process_with_reused_pid_is_not_killed(
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_frozen_cgroup_is_detected_and_killed(
-    version: int, sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch
+    version: int, sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     top = Path("/sys/fs/cgroup")
     places = [top / "freezer"] if version == 1 else [top / "unified", top]

@@ -196,7 +196,7 @@ asyncio.run(main())
 
 def test_asyncpg_connects_with_strict_x509_verification(shop: Cluster, haop: Haop, folder: Path) -> None:
     """asyncpg rejected the certificates of early haop versions; it has its own TLS code and DSN parser."""
-    with zipfile.ZipFile(wheel("asyncpg", "3.13", folder)) as archive:
+    with zipfile.ZipFile(wheel("asyncpg", "3.15", folder)) as archive:
         archive.extractall(folder)
     (folder / "ask.py").write_text(ASYNCPG)
     output = haop("-C", str(shop.project.root), "dsn", "--from", "network", "--format", "env", "--show-password")
@@ -211,7 +211,7 @@ def test_asyncpg_connects_with_strict_x509_verification(shop: Cluster, haop: Hao
         f"{folder}:/client:ro",
         "--volume",
         f"{shop.project.dot_haop / 'tls' / 'ca.crt'}:/run/secrets/ca.crt:ro",
-        "python:3.13-slim",
+        "python:3.15-slim",
         "sh",
         "-c",
         f'set -a; . /client/dsn; exec python3 /client/ask.py "{ask}"',

@@ -151,7 +151,7 @@ class Host:
         run(("nsenter", f"--net=/proc/{self._init_pid}/ns/net", *argv))
 
     @contextmanager
-    def latency_to(self, other: "Host", delay: float) -> Iterator[None]:
+    def latency_to(self, other: Host, delay: float) -> Iterator[None]:
         """Delay packets to the other host by `delay` seconds during the block."""
         argv = (
             "nsenter",
@@ -168,7 +168,7 @@ class Host:
             finally:
                 process.kill()
 
-    def _has_delayed_route(self, other: "Host") -> bool:
+    def _has_delayed_route(self, other: Host) -> bool:
         route = ("ip", "route", "get", other.address)
         return "dev far" in run(("nsenter", f"--net=/proc/{self._init_pid}/ns/net", *route)).stdout
 

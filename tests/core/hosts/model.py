@@ -83,7 +83,7 @@ class State(NamedTuple):
     def of(self, node: str) -> Standby:
         return self.standbys[STANDBYS.index(node)]
 
-    def set(self, node: str, **changes: object) -> "State":
+    def set(self, node: str, **changes: object) -> State:
         changed = self.of(node)._replace(**changes)
         return self._replace(standbys=(changed, self.standbys[1]) if node == "a" else (self.standbys[0], changed))
 

@@ -163,7 +163,7 @@ class Clients:
         self._sessions: list[Session] = []
         self._acknowledged: dict[int, float] = {}
 
-    def __enter__(self) -> "Clients":
+    def __enter__(self) -> Clients:
         for thread in self._threads:
             thread.start()
         self.await_more()

@@ -1,7 +1,7 @@
 """Assert that status, check, doctor and guard status (if there is a guard) report the same findings."""
 
 import json
-from typing import Any, TypeAlias
+from typing import Any
 
 from typer.testing import CliRunner
 
@@ -13,7 +13,7 @@ from haop.system.waiting import wait_until
 COMMANDS = (("status",), ("check",), ("doctor",), ("guard", "status"))
 
 
-Found: TypeAlias = set[tuple[str, str, str | None]]
+type Found = set[tuple[str, str, str | None]]
 
 
 def assert_all_agree(cluster: Cluster) -> Found:

@@ -71,7 +71,7 @@ def message(cluster: Cluster, code: str) -> str:
     return next(finding.message for finding in examine(cluster.project).findings if finding.code == code)
 
 
-def doctor(haop: Haop, cluster: Cluster, *options: str) -> "support.CommandResult":
+def doctor(haop: Haop, cluster: Cluster, *options: str) -> support.CommandResult:
     return haop("-C", str(cluster.project.root), "doctor", *options)
 
 

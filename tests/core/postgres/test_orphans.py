@@ -55,7 +55,7 @@ def test_fence_kills_busy_backends_in_symlinked_data_directory(
         session.close()
 
 
-def _busy(session: "psycopg.Connection[tuple[object, ...]]") -> None:
+def _busy(session: psycopg.Connection[tuple[object, ...]]) -> None:
     with suppress(psycopg.Error):
         session.execute(_FOR_EVER)
 

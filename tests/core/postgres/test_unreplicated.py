@@ -158,7 +158,7 @@ def plan(cluster: Cluster) -> list[dict[str, str]]:
     return list(json.loads(haop(cluster, "switchover", "--dry-run", "--json").stdout)["findings"])
 
 
-def session(cluster: Cluster, node: str, database: str = "shop") -> "psycopg.Connection[tuple[object, ...]]":
+def session(cluster: Cluster, node: str, database: str = "shop") -> psycopg.Connection[tuple[object, ...]]:
     return support.connect(cluster, node, replace(cluster.accounts.admin, database=database))
 
 

@@ -65,7 +65,7 @@ def shop(shared: Cluster) -> Cluster:
 
 
 @contextmanager
-def owner(cluster: Cluster) -> Iterator["psycopg.Connection[tuple[object, ...]]"]:
+def owner(cluster: Cluster) -> Iterator[psycopg.Connection[tuple[object, ...]]]:
     """Connect as the application's role, which owns the database; drop its objects afterwards."""
     with support.connect(cluster, support.primary_of(cluster), cluster.accounts.application) as link:
         link.execute(EVIL)

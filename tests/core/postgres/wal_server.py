@@ -50,7 +50,7 @@ class Server:
         finally:
             self.kill()
 
-    def connect(self) -> "psycopg.Connection[tuple[object, ...]]":
+    def connect(self) -> psycopg.Connection[tuple[object, ...]]:
         return psycopg.connect(host="127.0.0.1", port=self.port, user="postgres", dbname="postgres", autocommit=True)
 
     def layout(self) -> WalLayout:
@@ -79,8 +79,8 @@ def record_end(at: int, length: int) -> int:
     return at + left
 
 
-def reader(wal: Path) -> Callable[[str, int], Generator[bytes, None, None]]:
-    def pieces(name: str, offset: int) -> Generator[bytes, None, None]:
+def reader(wal: Path) -> Callable[[str, int], Generator[bytes]]:
+    def pieces(name: str, offset: int) -> Generator[bytes]:
         if (wal / name).exists():
             with (wal / name).open("rb") as file:
                 file.seek(offset)

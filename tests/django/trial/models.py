@@ -4,7 +4,7 @@ from django.db import models
 
 
 class Sample(models.Model):
-    name: "models.TextField[str, str]" = models.TextField()
+    name: models.TextField[str, str] = models.TextField()
 
     class Meta:
         app_label = "trial"

@@ -42,7 +42,7 @@ if __name__ == "__main__":
     wait_for_test(FakeRequest(sys.argv[1]))  # type: ignore[arg-type]
     read("the one that wrote")
     app.task(read).apply(("celery",))
-    tasks: "multiprocessing.Queue[Any]" = multiprocessing.Queue()
+    tasks: multiprocessing.Queue[Any] = multiprocessing.Queue()
     for each in ({"id": "1", "name": "read", "func": read, "args": ("django-q2",), "kwargs": {}}, "STOP"):
         tasks.put(each)
     worker(tasks, multiprocessing.Queue(), multiprocessing.Value("f", -1))

@@ -1,17 +1,14 @@
-# Stand-in for the official python image, from Debian's packages: `python` and `pip install` work, and no more is promised.
-# Debian 13 has Python 3.13.
+# Stand-in for the official python image: `python` and `pip install` work, and no more is promised.
+# Debian has no Python 3.15, so .ci/docker puts conda-forge's into the folder `python`.
 FROM debian:trixie-slim
 LABEL org.haop.test-double="true"
 
-# No pinned versions (DL3008): it follows its Debian suite; an old one would be gone from the mirror.
-# hadolint ignore=DL3008
-RUN set -eu; \
-    apt-get update -qq; \
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3 python3-pip; \
-    rm -rf /var/lib/apt/lists/*; \
-    ln -s python3 /usr/bin/python
-
-# Whom the machine trusts that builds this; pip is not told that the system's packages are not its own.
+# Whom the machine trusts that builds this.
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-ENV PIP_CERT=/etc/ssl/certs/ca-certificates.crt PIP_BREAK_SYSTEM_PACKAGES=1
+COPY python /opt/python
+# As in the official image, Python trusts the system's certificates, and Debian's programs come before those of conda-forge.
+RUN set -eu; \
+    ln -sf /etc/ssl/certs/ca-certificates.crt /opt/python/ssl/cacert.pem; \
+    ln -s /opt/python/bin/python /opt/python/bin/python3 /opt/python/bin/pip /usr/local/bin/
+ENV PATH=$PATH:/opt/python/bin PIP_CERT=/etc/ssl/certs/ca-certificates.crt
 CMD ["python3"]

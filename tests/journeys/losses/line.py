@@ -23,7 +23,7 @@ class Line:
         self.address = f"{address}:{self._listener.getsockname()[1]}"
 
     @contextmanager
-    def running(self) -> Iterator["Line"]:
+    def running(self) -> Iterator[Line]:
         threading.Thread(target=self._accept, daemon=True).start()
         with self._listener:
             try:

@@ -78,7 +78,7 @@ class Engine(Members):
         standby = observed.standby(node.name, *position, receiver=receiver, upstream=Endpoint(node.follows, 1), **known)
         return replace(standby, service=service)
 
-    def connect(self, name: str) -> "Connection":
+    def connect(self, name: str) -> Connection:
         connection = Connection(self, self.world.nodes[name])
         connection.query()
         return connection

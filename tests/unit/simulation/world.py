@@ -31,21 +31,21 @@ class Killed(Exception):
 class Wal:
     """WAL as a linked list of writes and timeline switches. Nodes share their common prefix."""
 
-    before: "Wal | None" = None
+    before: Wal | None = None
     entry: str = ""
     length: int = 0
     forks: tuple[Fork, ...] = ()
 
-    def then(self, entry: str) -> "Wal":
+    def then(self, entry: str) -> Wal:
         return Wal(self, entry, self.length + 1, self.forks)
 
-    def fork(self, ended: int) -> "Wal":
+    def fork(self, ended: int) -> Wal:
         return Wal(self, f"end of {ended}", self.length + 1, (*self.forks, Fork(timeline=ended, at=Lsn(self.length))))
 
-    def begins_with(self, other: "Wal") -> bool:
+    def begins_with(self, other: Wal) -> bool:
         return self.up_to(other.length) is other
 
-    def up_to(self, length: int) -> "Wal":
+    def up_to(self, length: int) -> Wal:
         found = self
         while found.length > length and found.before:
             found = found.before

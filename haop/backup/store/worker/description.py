@@ -44,7 +44,7 @@ def reached(rclone: Rclone, lineage: str) -> list[str]:
     listed, entry = pieces[-1]
     try:
         content = gzip.decompress(rclone.run("cat", f"closed:{listed.path}"))
-    except (gzip.BadGzipFile, EOFError, zlib.error):
+    except gzip.BadGzipFile, EOFError, zlib.error:
         content = b""
     if not content:  # The service has just removed it.
         return []

@@ -34,7 +34,7 @@ class Folder:
         try:
             with open_regular(self.path / name) as file:
                 return file.read(min(os.fstat(file.fileno()).st_size + 1, _MOST_BYTES))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def text(self, name: str) -> str:
@@ -55,7 +55,7 @@ class Folder:
     def names(self, folder: str) -> list[str]:
         try:
             return sorted(os.listdir(self.path / folder))  # noqa: PTH208 - five times as fast
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def record(self, suffix: str, text: object, *, durable: bool = False) -> None:

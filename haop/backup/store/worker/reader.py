@@ -60,7 +60,7 @@ class Reader:
         try:
             listed_at, store, has_versions, rows = json.loads(file.read_bytes())
             file.unlink()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         if store != rclone.store.path or not 0 <= time.time() - listed_at <= _KEPT_SECONDS:
             return None

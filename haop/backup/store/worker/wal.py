@@ -184,7 +184,7 @@ def _compressed_copy(path: Path, copy: Path) -> str | None:
     for form in (".zst", ".gz", "", ".zst", ".gz"):
         try:
             source = open_regular(path.with_name(path.name + form))
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             continue
         with source:
             if not form:

@@ -45,7 +45,7 @@ class ArchivedWal:
         wal = Wal(lambda name, offset: self.read_chunks("", _WAL / name, offset), layout)
         try:
             return wal.end(Lsn(number * at.segment)) <= at.received
-        except (UnreadableWalError, UnknownFormat):
+        except UnreadableWalError, UnknownFormat:
             return False
 
     def _archived_path(self, path: PurePosixPath) -> PurePosixPath:
@@ -63,7 +63,7 @@ class ArchivedWal:
             raise HaopError("the archive has less WAL than the standby")
         return self._data.read(self._service, self._archived_path(path))
 
-    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes]:
         """Yield the chunks of a segment."""
         return self._data.read_chunks(self._service, self._archived_path(path), offset)
 

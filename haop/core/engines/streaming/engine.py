@@ -96,11 +96,11 @@ class StreamingEngine(Members):
         """Fail over to `to`, or to the most advanced standby."""
         return Failover(self, to, PromotionPolicy.of(self, accept_loss=accept_loss))
 
-    def rejoin(self, node: str) -> "Rejoin":
+    def rejoin(self, node: str) -> Rejoin:
         """Return the role change that makes a node a standby: it follows the primary if it can, else it is rewound."""
         return Rejoin(self, node)
 
-    def rebuild(self, node: str) -> "Rebuild":
+    def rebuild(self, node: str) -> Rebuild:
         """Return the role change that replaces a node's data by a clone.
 
         The node keeps its old data until the clone is complete.

@@ -139,7 +139,7 @@ class StreamingGuardOperations:
         """Return the system identifier in a node's control file."""
         try:
             return control.parse(self._members.data.read(node, control.PATH) or b"").system
-        except (HaopError, OSError):
+        except HaopError, OSError:
             return ""
 
 

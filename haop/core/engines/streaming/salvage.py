@@ -218,7 +218,7 @@ def _histories(standby: int, primary: int) -> list[str]:
 
 
 def _source(data: Files, node: str) -> Source:
-    def pieces(name: str, offset: int) -> Generator[bytes, None, None]:
+    def pieces(name: str, offset: int) -> Generator[bytes]:
         return data.read_chunks(node, _WAL / name, offset)
 
     return pieces

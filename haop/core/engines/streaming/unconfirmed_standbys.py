@@ -203,7 +203,7 @@ def _read(project: Project) -> _Record:
             frozenset(map(str, document["confirmed"])),
             {str(name): _parse_entry(**each) for name, each in document["behind"].items()},
         )
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return _Record(frozenset(), {})
 
 

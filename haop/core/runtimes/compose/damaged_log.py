@@ -18,7 +18,7 @@ _TAILS = (4096, 1024, 256, 64, 16, 4, 1)
 _RECORD = b'{"log":'  # begins each record; inside of one, quotes are escaped
 
 
-def read_lines(containers: "Containers", name: str, since: datetime | None) -> Iterator[str]:
+def read_lines(containers: Containers, name: str, since: datetime | None) -> Iterator[str]:
     """Yield all lines of a container's log, or the lines since a time, also past damage."""
     newest = _tail(containers, name, 1, since)
     is_complete, count, held = False, 0, list[str]()
@@ -31,7 +31,7 @@ def read_lines(containers: "Containers", name: str, since: datetime | None) -> I
     )
 
 
-def intact_tail(containers: "Containers", name: str, most: int) -> tuple[int, list[str]]:
+def intact_tail(containers: Containers, name: str, most: int) -> tuple[int, list[str]]:
     """Return how many of a log's last lines Docker can be asked for, and those lines.
 
     The number is less than `most` if the log is damaged.
@@ -49,11 +49,11 @@ def _includes_newest(found: list[str], newest: list[str]) -> bool:
     return bool(newest) and any(line.endswith(newest[-1]) for line in found)
 
 
-def _tail(containers: "Containers", name: str, count: int, since: datetime | None = None) -> list[str]:
+def _tail(containers: Containers, name: str, count: int, since: datetime | None = None) -> list[str]:
     return [*containers.log(name, since, follow=False, last=count)]
 
 
-def _read_past_damage(containers: "Containers", name: str, since: datetime | None) -> list[str]:
+def _read_past_damage(containers: Containers, name: str, since: datetime | None) -> list[str]:
     if since:  # as `haop status` asks; reading the files takes a temporary container
         count, _ = intact_tail(containers, name, _TAILS[0])
         if len(recent := _tail(containers, name, count, since)) < count:
@@ -65,7 +65,7 @@ def _read_past_damage(containers: "Containers", name: str, since: datetime | Non
     return text.removesuffix("\n").split("\n") if text else []
 
 
-def _read_files(containers: "Containers", name: str) -> Iterator[bytes]:
+def _read_files(containers: Containers, name: str) -> Iterator[bytes]:
     """Yield the contents of the log's files, the newest first. Only root could read them without Docker."""
     from haop.clients.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 

@@ -22,7 +22,7 @@ class ContainerData:
         self._shared = stack.data.with_name(f"{stack.data.name}.{_SHARED_SUFFIX}")
 
     @property
-    def _containers(self) -> "Containers":
+    def _containers(self) -> Containers:
         return self._stack.containers
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
@@ -30,7 +30,7 @@ class ContainerData:
         self._ensure_access(name)
         return self._containers.files.read(name, self._stack.data / path)
 
-    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes]:
         """Yield the content of a file in a node's data directory in pieces, from the byte `offset` on."""
         self._ensure_access(name)
         return self._containers.files.read_chunks(name, self._stack.data / path, offset)

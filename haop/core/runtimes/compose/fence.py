@@ -25,7 +25,7 @@ _LOG = logging.getLogger(__name__)
 class ContainerFence:
     """The fence markers of a stack's nodes. Each is in the node's volume, next to the data directory."""
 
-    def __init__(self, containers: "Containers", data: PurePosixPath, nodes: Sequence[str]) -> None:
+    def __init__(self, containers: Containers, data: PurePosixPath, nodes: Sequence[str]) -> None:
         self._containers = containers
         self._data = data
         self._marker = data.with_name(f"{data.name}.fence")

@@ -93,7 +93,7 @@ def parse_time(text: str) -> datetime:
 
 
 def merged(
-    logs: Mapping[str, "Containers"], *, follow: bool, since: datetime | None, intact: Collection[str] = ()
+    logs: Mapping[str, Containers], *, follow: bool, since: datetime | None, intact: Collection[str] = ()
 ) -> Iterator[LogLine]:
     """Yield the log entries of several services in order of time.
 
@@ -120,7 +120,7 @@ def merged(
         yield from _follow_logs(logs, shown)
 
 
-def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
+def newest_first(containers: Containers, name: str) -> Iterator[LogLine]:
     """Yield the log entries of a container, the newest first.
 
     Reads the end of the log, and the whole log only if needed.
@@ -135,7 +135,7 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
     yield from reversed(entries[: len(entries) - len(shown)])
 
 
-def _parse(lines: Iterable[str], containers: "Containers", name: str) -> Iterator[LogLine]:
+def _parse(lines: Iterable[str], containers: Containers, name: str) -> Iterator[LogLine]:
     if name.startswith(VOTER):
         from haop.clients.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
 
@@ -143,7 +143,7 @@ def _parse(lines: Iterable[str], containers: "Containers", name: str) -> Iterato
     return log.parse(map(log.with_own_prefix, lines) if containers.has_foreign_log(name) else lines, name)
 
 
-def _follow_logs(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:
+def _follow_logs(logs: Mapping[str, Containers], after: datetime | None) -> Iterator[LogLine]:
     """Yield new log entries as they arrive.
 
     Each container has its own daemon thread, because each log stream blocks.

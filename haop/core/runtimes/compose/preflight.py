@@ -57,7 +57,7 @@ def published_ports(spec: ClusterSpec) -> dict[str, int]:
     return {node.name: node.port for node in spec.managed_nodes} | sidecars
 
 
-def check(project: Project, containers: "Containers", identity: str, settings: str) -> None:
+def check(project: Project, containers: Containers, identity: str, settings: str) -> None:
     """Refuse an unusable Docker, resources of another cluster, ports in use, a wrong image, invalid settings.
 
     Raises:
@@ -105,7 +105,7 @@ def project_folder_of(container: Mapping[str, Any]) -> str | None:
 
 
 def check_data(
-    spec: ClusterSpec, containers: "Containers", data: PurePosixPath, cluster: PurePosixPath, step: Step
+    spec: ClusterSpec, containers: Containers, data: PurePosixPath, cluster: PurePosixPath, step: Step
 ) -> None:
     """Refuse volumes of stopped containers with data of another major version or another cluster.
 
@@ -163,7 +163,7 @@ def _explain_by_text(error: HaopError, images: Sequence[str]) -> HaopError:
     return error
 
 
-def pull_missing(containers: "Containers", image: str, step: Step, platform: str | None = None) -> None:
+def pull_missing(containers: Containers, image: str, step: Step, platform: str | None = None) -> None:
     """Pull an image that this machine lacks.
 
     Raises:
@@ -180,7 +180,7 @@ def pull_missing(containers: "Containers", image: str, step: Step, platform: str
                 raise PullFailed(f"cannot pull the image {image}: {reason}", hint=hint) from error
 
 
-def _check_running_port(containers: "Containers", name: str, port: int) -> bool:
+def _check_running_port(containers: Containers, name: str, port: int) -> bool:
     """Refuse if a service runs on another port. Returns whether it runs on this one."""
     found = containers.inspect(name)
     bindings = (found["HostConfig"]["PortBindings"] or {}) if found and found["State"]["Running"] else {}
@@ -193,7 +193,7 @@ def _check_running_port(containers: "Containers", name: str, port: int) -> bool:
     return bool(bound)
 
 
-def _check_free_port(containers: "Containers", name: str, port: int) -> None:
+def _check_free_port(containers: Containers, name: str, port: int) -> None:
     """Refuse a port that another container publishes or a process listens on."""
     from haop.clients.docker import listing  # noqa: PLC0415 - imports Docker's library, which is slow
 
@@ -206,7 +206,7 @@ def _check_free_port(containers: "Containers", name: str, port: int) -> None:
         )
 
 
-def _accepts_settings(spec: ClusterSpec, containers: "Containers", settings: str) -> bool:
+def _accepts_settings(spec: ClusterSpec, containers: Containers, settings: str) -> bool:
     """Return whether a running node with the desired image accepts the PostgreSQL settings.
 
     This spares `check_settings` and its container.
@@ -221,7 +221,7 @@ def _accepts_settings(spec: ClusterSpec, containers: "Containers", settings: str
     return False
 
 
-def check_settings(containers: "Containers", image: str, settings: str) -> None:
+def check_settings(containers: Containers, image: str, settings: str) -> None:
     """Check the settings with PostgreSQL itself before they are written, if its image is on this machine.
 
     Raises:
@@ -234,7 +234,7 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
 
 
 def start_failure(
-    spec: ClusterSpec, containers: "Containers", settings: str, secrets: Mapping[PurePosixPath, str]
+    spec: ClusterSpec, containers: Containers, settings: str, secrets: Mapping[PurePosixPath, str]
 ) -> str | None:
     """Return why a server does not start in a container like a node's; None also if the machine lacks the image."""
     from haop.clients.docker import trial_container  # noqa: PLC0415 - imports Docker's library, which is slow
@@ -244,7 +244,7 @@ def start_failure(
     return None if output is None else trial_start.reason(output)
 
 
-def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:
+def check_image(spec: ClusterSpec, containers: Containers, built: str | None = None) -> None:
     """Refuse an image whose PostgreSQL has another major version than `haop.toml`, if the image is on that machine.
 
     Args:
@@ -274,7 +274,7 @@ def check_image(spec: ClusterSpec, containers: "Containers", built: str | None =
         )
 
 
-def check_base(spec: ClusterSpec, containers: "Containers") -> None:
+def check_base(spec: ClusterSpec, containers: Containers) -> None:
     """Refuse an image to which Patroni cannot be added, if the image is on that machine.
 
     Raises:
@@ -302,7 +302,7 @@ def obstacle(output: str) -> str | None:
     return None if found["user"] == "999" else f"its user postgres has the number {found['user']}, not 999"
 
 
-def check_running(spec: ClusterSpec, containers: "Containers") -> None:
+def check_running(spec: ClusterSpec, containers: Containers) -> None:
     """Refuse a major version in `haop.toml` that does not fit the data directories of the running nodes.
 
     haop would not find their files.
@@ -323,7 +323,7 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
             )
 
 
-def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath, step: Step) -> None:
+def relocate_data(spec: ClusterSpec, containers: Containers, name: str, data: PurePosixPath, step: Step) -> None:
     """Move a stopped node's data directory to `data` within its volume; refuse data of another major version.
 
     The data are in another version's folder if the cluster was created while `postgres` did not match the image.
@@ -350,7 +350,7 @@ def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: 
                 pass
 
 
-def _check_data_version(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> bool:
+def _check_data_version(spec: ClusterSpec, containers: Containers, name: str, data: PurePosixPath) -> bool:
     """Refuse a data directory of another major version. Returns whether it states its version."""
     version = (containers.files.read(name, data / "PG_VERSION") or b"").decode(errors="replace").strip()
     if version and version != str(spec.postgres):
@@ -363,7 +363,7 @@ def _check_data_version(spec: ClusterSpec, containers: "Containers", name: str, 
     return bool(version)
 
 
-def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
+def find_data(spec: ClusterSpec, containers: Containers, name: str, data: PurePosixPath) -> PurePosixPath | None:
     """Return the data directory in a node's volume, in the folder of any version; None if the volume has none."""
     mount = PurePosixPath(image_layout(spec.postgres).mount)
     layouts = (image_layout(version, adopted=bool(spec.application.volumes)) for version in POSTGRES_VERSIONS)

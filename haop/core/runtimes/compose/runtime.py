@@ -93,7 +93,7 @@ psql "$@"
 class ContainerNetworks:
     """The networks of the nodes; `hosts` are the nodes' names on the replication network."""
 
-    def __init__(self, containers: "Containers", stack: str, hosts: Mapping[str, str], others: Sequence[str]) -> None:
+    def __init__(self, containers: Containers, stack: str, hosts: Mapping[str, str], others: Sequence[str]) -> None:
         self._others = others  # of other projects
         self._containers = containers
         self._stack = stack
@@ -338,7 +338,7 @@ class ComposeRuntime(Runtime):
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a service's script in a temporary container with the node's volumes and secrets; yield its output."""
         return scripts.run_isolated(
             self.stack.containers,
@@ -351,7 +351,7 @@ class ComposeRuntime(Runtime):
             platform=self._spec.compose.platform,
         )
 
-    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes]:
         """Run a job on a node's volume in a temporary container of the nodes' image, and yield its output."""
         return scripts.run_job(
             self.stack.containers,

@@ -23,7 +23,7 @@ _FROM_TEXT = 'printf %s "$1$2$3$4" >"$0.$$" && chmod 644 "$0.$$" && mv "$0.$$" "
 
 
 def run_script(
-    containers: "Containers", service: Service, *arguments: str, receive: Callable[[bytes], None] | None = None
+    containers: Containers, service: Service, *arguments: str, receive: Callable[[bytes], None] | None = None
 ) -> str:
     """Run the script in the service's container. `docker exec` outlives its client, so haop kills it on an error."""
     pid_file, user = f"/dev/shm/{uuid4()}", service.user or "postgres"  # noqa: S108 - only the service's processes are there
@@ -39,7 +39,7 @@ def run_script(
 
 
 def run_isolated(
-    containers: "Containers",
+    containers: Containers,
     service: Service,
     arguments: Sequence[str],
     report: Callable[[str], None],
@@ -49,7 +49,7 @@ def run_isolated(
     folders: Mapping[str, str],
     platform: str | None,
     writable: Mapping[str, str] | None = None,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Run a service's script in a temporary container without a network, and yield its output.
 
     The container is removed when the generator is closed.
@@ -101,7 +101,7 @@ def _script_arguments(service: Service) -> tuple[str, ...]:
 
 
 def run_job(
-    containers: "Containers",
+    containers: Containers,
     spec: ClusterSpec,
     node: str,
     job: Job,
@@ -110,7 +110,7 @@ def run_job(
     network: str,
     secrets: Mapping[str, str],
     shared: str | None,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Run a job in a temporary container that mounts a node's volume, and yield its output.
 
     The volume has the same path there with every image.

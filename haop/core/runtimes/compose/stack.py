@@ -49,8 +49,8 @@ class ContainerCreator:
     def __init__(
         self,
         project: Project,
-        containers: "Containers",
-        compose: "Compose",
+        containers: Containers,
+        compose: Compose,
         data: PurePosixPath,
         cluster: PurePosixPath,
     ) -> None:
@@ -317,7 +317,7 @@ class ContainerCreator:
         changed = self._containers.files.modified(name, _SECRETS / bundle.CHANGED)
         return changed is not None and datetime.fromisoformat(changed) > logs.parse_time(found["State"]["StartedAt"])
 
-    def _up(self, *names: str, report: "Callable[[str], None]") -> None:
+    def _up(self, *names: str, report: Callable[[str], None]) -> None:
         """Create or recreate these containers, and recreate no node besides.
 
         Not with `--no-deps`: older versions of Compose then give a container the hash of another configuration.
@@ -331,11 +331,11 @@ class ContainerCreator:
         if missing := [name for name in names if name not in existing]:
             self._run("up", "--no-start", "--no-recreate", *missing, report=report)
 
-    def _build(self, services: Sequence[Service], report: "Callable[[str], None]") -> None:
+    def _build(self, services: Sequence[Service], report: Callable[[str], None]) -> None:
         with self._explaining_errors():
             self._compose.build(services, self._containers.has_image, report)
 
-    def _run(self, *arguments: str, report: "Callable[[str], None]") -> None:
+    def _run(self, *arguments: str, report: Callable[[str], None]) -> None:
         with self._explaining_errors():
             self._compose.run(*arguments, report=report)
 
@@ -378,7 +378,7 @@ class Stack:
         self._version_check: Future[None] | None = None
 
     @cached_property
-    def containers(self) -> "Containers":
+    def containers(self) -> Containers:
         """The containers, through Docker's API."""
         from haop.clients.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 

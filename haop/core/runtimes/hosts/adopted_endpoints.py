@@ -63,7 +63,7 @@ class HostAdoptedEndpoints:
         archives = packed(scripts, 0, 0o555), packed({**secrets, CONFIG: self._project.config}, 0)
         volume = self._spec.application.endpoint_volume
 
-        def write(containers: "Containers") -> None:
+        def write(containers: Containers) -> None:
             helpers.write_volume(containers, node_image(self._spec), volume, archives)
             haproxy_volume.fill(containers, volume, str(service.image))
             # After the application's `docker compose down`, a prune would remove the volume that its `up` needs.
@@ -93,7 +93,7 @@ class HostAdoptedEndpoints:
             look(HERE)
         return dict(sorted(found.items()))
 
-    def running(self) -> Mapping[str, "Containers"]:
+    def running(self) -> Mapping[str, Containers]:
         """Return the containers of each machine on which the adopted service runs, by the machine's name."""
         return {machine: self._engine(machine) for machine, is_running in self.states().items() if is_running}
 
@@ -127,13 +127,13 @@ class HostAdoptedEndpoints:
             raise HaopError(f"the endpoint does not run on {machine}")
         return str(addresses[0])
 
-    def _engine(self, machine: str) -> "Containers":
+    def _engine(self, machine: str) -> Containers:
         return self.local if machine == HERE else self._stacks[machine].containers
 
     def delete(self) -> None:
         """Remove the adopted service's containers, and its volumes with the passwords."""
 
-        def remove(containers: "Containers") -> None:
+        def remove(containers: Containers) -> None:
             from haop.clients.docker import helpers, placeholder_containers  # noqa: PLC0415 - see above
             from haop.clients.docker.containers import ADOPTED_SERVICE_OF  # noqa: PLC0415 - see above
 
@@ -146,7 +146,7 @@ class HostAdoptedEndpoints:
         on_each(self._stacks, lambda stack: remove(stack.containers))
 
     @cached_property
-    def local(self) -> "Containers":
+    def local(self) -> Containers:
         """The containers of this machine's Docker engine."""
         from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
 

@@ -45,20 +45,20 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
         on_each(stacks, write)
 
 
-def failure(project: Project, containers: "Containers", node: str) -> str | None:
+def failure(project: Project, containers: Containers, node: str) -> str | None:
     """Return why a node could not initialise a new cluster; None if it has not failed, or has data."""
     if not containers.inspect(node) or not containers.files.size(node, FAILURE) or _has_data(project, containers, node):
         return None
     return (containers.files.read(node, FAILURE) or b"").decode(errors="replace").strip()
 
 
-def _has_data(project: Project, containers: "Containers", node: str) -> bool:
+def _has_data(project: Project, containers: Containers, node: str) -> bool:
     return (
         containers.files.size(node, PurePosixPath(image_layout(project.spec.postgres).data) / "PG_VERSION") is not None
     )
 
 
-def _upload(folder: Path, containers: "Containers", node: str) -> None:
+def _upload(folder: Path, containers: Containers, node: str) -> None:
     """Replace the image's scripts in the container's own file system. As in a mount, links are not followed."""
 
     def owned(entry: tarfile.TarInfo) -> tarfile.TarInfo:

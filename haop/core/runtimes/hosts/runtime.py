@@ -258,7 +258,7 @@ class HostsRuntime(Runtime):
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a service's script in a temporary container on its host, and yield its output.
 
         Restored data for a node on another host are sent there.
@@ -279,7 +279,7 @@ class HostsRuntime(Runtime):
             platform=self._spec.compose.platform,
         )
 
-    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes]:
         """Run a job in a temporary container on the node's host, and yield its output."""
         programs = {"HAOP_BINDIR": f"/usr/lib/postgresql/{self._spec.postgres}/bin"}  # an image may have several
         return scripts.run_job(
@@ -478,7 +478,7 @@ class HostsRuntime(Runtime):
         on_each(self._stacks, fetch)
         return max(found, key=lambda each: each.version, default=None)
 
-    def containers(self, name: str) -> "Containers":
+    def containers(self, name: str) -> Containers:
         return self._stack(name).containers
 
     def cut(self, name: str, *, clients: bool = True) -> None:

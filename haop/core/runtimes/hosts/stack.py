@@ -78,7 +78,7 @@ class HostStack:
         self._connector = _Connector(host)
 
     @cached_property
-    def containers(self) -> "Containers":
+    def containers(self) -> Containers:
         from haop.clients.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         spec = self._project.spec
@@ -91,11 +91,11 @@ class HostStack:
         )
 
     @property
-    def compose(self) -> "Compose":
+    def compose(self) -> Compose:
         """Runs `docker compose` for this host's containers."""
         return self._compose_in(self._project.stack)
 
-    def _compose_in(self, folder: Path) -> "Compose":
+    def _compose_in(self, folder: Path) -> Compose:
         from haop.clients.docker.compose import Compose  # noqa: PLC0415 - see above
 
         return Compose(folder / f"{self.host.name}.yaml", applied.env_path(self._project), ssh.engine(self.host))
@@ -126,7 +126,7 @@ class HostStack:
                     hint = "stop what listens there (ss -ltnp), or choose another port in haop.toml"
                     raise Refused(f"port {port} of {service} is in use on {self.host.name}", hint=hint)
 
-    def check_base(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> None:
+    def check_base(self, services: Mapping[str, Service], report: Callable[[str], None]) -> None:
         """Pull the base image of the nodes before a build, and refuse an unusable image. Refuse an unusable device."""
         from haop.clients.docker.compose import pull  # noqa: PLC0415 - see above
 
@@ -140,7 +140,7 @@ class HostStack:
             image = next(filter(self.containers.has_image, built), base)
             _require_device(self.containers, self.host.name, device, image)
 
-    def build(self, services: Mapping[str, Service], folder: Path, report: "Callable[[str], None]") -> None:
+    def build(self, services: Mapping[str, Service], folder: Path, report: Callable[[str], None]) -> None:
         """Build the missing images of these services, from a folder with the files of `stack/`."""
         self.check_base(services, report)
         self._compose_in(folder).build([*services.values()], self.containers.has_image, report)
@@ -158,7 +158,7 @@ class HostStack:
         ) != previous.encode():
             self.containers.files.put(member, record.parent, packed({record.name: previous}, 0))
 
-    def create(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> Sequence[str]:
+    def create(self, services: Mapping[str, Service], report: Callable[[str], None]) -> Sequence[str]:
         """Create missing containers, and recreate outdated stopped ones; returns the outdated ones that are running."""
         from haop.core.runtimes.compose.preflight import config_hash  # noqa: PLC0415 - see above
 
@@ -264,7 +264,7 @@ class HostStack:
         digest = hashlib.sha256(repr(sorted({**secrets, **shared, **code}.items())).encode()).hexdigest()
         return shared, {**secrets, _DIGEST: digest}
 
-    def amend(self, service: str, file: str, change: "Callable[[str], str]") -> None:
+    def amend(self, service: str, file: str, change: Callable[[str], str]) -> None:
         """Change one of the files that `provide` has written; its next call writes them all again."""
         found, content = self.containers.inspect(service), self.containers.files.read(service, FILES / file)
         if not found or not content:
@@ -273,7 +273,7 @@ class HostStack:
         self.containers.files.put(service, FILES, packed(changed, _owner(found["Config"]["User"])))
 
 
-def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]") -> Mapping[str, HostUnreachable]:
+def on_each(stacks: Mapping[str, HostStack], act: Callable[[HostStack], object]) -> Mapping[str, HostUnreachable]:
     """Act on all hosts at once. Returns those that do not answer, with the reason.
 
     Raises:
@@ -326,7 +326,7 @@ def _newest_version(texts: Iterable[str]) -> str | None:
     return max(found, key=lambda version: tuple(map(int, version.split("."))), default=None)
 
 
-def _etcd_version(containers: "Containers", member: str) -> str | None:
+def _etcd_version(containers: Containers, member: str) -> str | None:
     """Return the highest version that an etcd member has run; None without a container to read its volume."""
     if not (found := containers.inspect(member)):
         return None
@@ -348,7 +348,7 @@ def require_not_older(member: str, previous: str | None, wanted: str) -> None:
         )
 
 
-def _require_device(containers: "Containers", host: str, device: str, image: str) -> None:
+def _require_device(containers: Containers, host: str, device: str, image: str) -> None:
     """Refuse a watchdog device that is missing, or that the node could not write to.
 
     Raises:

@@ -26,7 +26,7 @@ def run(
     report: Callable[[str], None],
     *,
     to: tuple[HostStack, str],
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Run a service's restore script on `stack`, yield its output, and send the restored data to another host.
 
     `to` is the receiving host and its node.

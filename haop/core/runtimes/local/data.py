@@ -92,13 +92,13 @@ class LocalFolders:
     def has_file(self, name: str, path: PurePath) -> bool:
         """Return whether the data directory has the path."""
         with self._as_server_user():
-            return os.path.exists(self.data(name) / path)  # noqa: PTH110 - Path.exists() raises without permission
+            return (self.data(name) / path).exists()
 
     def read(self, name: str, path: PurePath) -> bytes | None:
         """Return a file of the data directory; None if it does not exist."""
         return files.join_limited(self.read_chunks(name, path, 0), path) if self.has_file(name, path) else None
 
-    def read_chunks(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePath, offset: int) -> Generator[bytes]:
         """Yield the chunks of a file from an offset on; nothing if it does not exist."""
         with suppress(FileNotFoundError):
             with self._as_server_user():
@@ -274,7 +274,7 @@ class LocalData:
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
         return self._folders.read(name, path)
 
-    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+    def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes]:
         return self._folders.read_chunks(name, path, offset)
 
     def has_file(self, name: str, path: PurePosixPath) -> bool:

@@ -80,7 +80,7 @@ class _Reader:
         self._rest = b""  # the start of an incomplete line
         self._last: LogLine | None = None
 
-    def __enter__(self) -> "_Reader":
+    def __enter__(self) -> _Reader:
         return self
 
     def __exit__(self, *_: object) -> None:

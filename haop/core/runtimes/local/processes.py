@@ -284,7 +284,7 @@ def _kill_server(pid: int, folder: tuple[int, int] | None, user: int) -> bool:
             psutil.Process(pid).kill()
         else:
             pidfd.kill(handle)
-    except (ProcessLookupError, FileNotFoundError, psutil.NoSuchProcess):
+    except ProcessLookupError, FileNotFoundError, psutil.NoSuchProcess:
         return False
     finally:
         if handle is not None:

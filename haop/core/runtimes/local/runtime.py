@@ -234,7 +234,7 @@ class LocalRuntime(Runtime):
 
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Run a service's script apart from the service, as the servers' user, and yield its output.
 
         The network is not isolated here, so the script must not use it.
@@ -247,7 +247,7 @@ class LocalRuntime(Runtime):
             (*argv, *arguments), report, run_as=self.run_as, environment={**environment, **more}, cwd=Path("/")
         )
 
-    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes]:
         """Run a job on a node's folder as the servers' user, and yield its output."""
         folder = self._folders.root / node
         environment = {

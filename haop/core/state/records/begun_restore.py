@@ -18,7 +18,7 @@ class BegunRestore:
     moved: tuple[str, str] | None = None  # the node and the folder of the former data, if the engine knows them
     kind: str = ""  # of the restore, which decides the checks that are due
     checked: tuple[str, ...] = ()  # the checks that have run
-    remarks: tuple[dict[str, str | None], ...] = ()  # what they have found
+    remarks: tuple[tuple[str, str, str | None, str | None], ...] = ()  # of each: verdict, message, hint and check
 
 
 BEGUN_RESTORE = Record(

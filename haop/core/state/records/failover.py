@@ -98,7 +98,7 @@ class Loss:
         kept = f"the WAL may still be in {self.kept}" if self.kept else "haop knows of no copy of that WAL"
         return f"{self.extent} on timeline {self.timeline}, written before {self.at}: {self.why}; {kept}"
 
-    def overlaps(self, other: "Loss") -> bool:
+    def overlaps(self, other: Loss) -> bool:
         """Return whether two losses are of the same node and timeline, and their LSN ranges overlap or touch.
 
         A range whose end is unknown counts as only its first LSN.

@@ -16,11 +16,11 @@ class DeployedHosts:
     hosts: tuple[HostSpec, ...] = ()  # all that may have a container or a volume of the cluster
     has_database: bool = False  # the cluster has had a primary since the last `haop down --volumes`
 
-    def with_hosts(self, hosts: Iterable[HostSpec]) -> "DeployedHosts":
+    def with_hosts(self, hosts: Iterable[HostSpec]) -> DeployedHosts:
         """A copy with these hosts added. They replace entries with the same Docker engine."""
         return replace(self, hosts=tuple({host.docker: host for host in (*self.hosts, *hosts)}.values()))
 
-    def without(self, hosts: Iterable[HostSpec]) -> "DeployedHosts":
+    def without(self, hosts: Iterable[HostSpec]) -> DeployedHosts:
         gone = set(hosts)
         return replace(self, hosts=tuple(host for host in self.hosts if host not in gone))
 

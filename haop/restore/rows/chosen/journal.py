@@ -56,7 +56,7 @@ class Version(NamedTuple):
     place: int  # its ctid, as a number
 
     @classmethod
-    def parse(cls, file: int, ctid: bytes) -> "Version":
+    def parse(cls, file: int, ctid: bytes) -> Version:
         block, offset = map(int, ctid[1:-1].split(b","))
         return cls(file, block * _OFFSETS + offset)
 

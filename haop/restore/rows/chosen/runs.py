@@ -22,9 +22,9 @@ class _Timed(Protocol):
 _Event = TypeVar("_Event", bound=_Timed)
 
 
-def chained(events: Iterable[_Event], anchors: Collection[_Event]) -> Iterator[_Event]:
+def chained[Event: _Timed](events: Iterable[_Event], anchors: Collection[_Event]) -> Iterator[_Event]:
     """Yield the anchors, and the events that only short pauses separate from one of them."""
-    run, is_anchored = list[_Event](), False
+    run, is_anchored = list[Event](), False
     for event in sorted({*events, *anchors}, key=lambda each: each.time):
         if run and event.time - run[-1].time > PAUSE:
             yield from run if is_anchored else ()
