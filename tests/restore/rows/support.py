@@ -51,12 +51,16 @@ class Database:
             sorted(row for (row,) in self.sql(f"SELECT whole::text FROM public.{name} AS whole")) for name in tables
         ]
 
-    def haop(self, *words, code=0):
-        """Run haop in the project's folder; returns standard error, and then standard output."""
+    def attempt(self, *words):
+        """Run haop in the project's folder."""
         argv = [sys.executable, "-m", "haop", *words]
-        done = subprocess.run(
+        return subprocess.run(
             argv, cwd=self.cluster.project.root, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
         )
+
+    def haop(self, *words, code=0):
+        """Run haop, and check its exit code; returns standard error, and then standard output."""
+        done = self.attempt(*words)
         assert done.returncode == code, done.stderr
         return done.stderr + done.stdout
 
@@ -66,7 +70,10 @@ class Database:
         return json.loads(printed[printed.index('{\n  "schema"') :])["outcome"]
 
     def prepare(self, commits, *options):
-        return Prepared(self, self.haop("undo", "--sql-only", commits, *options))
+        """Write the file of an undo. The clock decides whether a test's other deletes are near enough for a doubt."""
+        done = self.attempt("undo", "--sql-only", commits, *options)
+        assert done.returncode == 0 or (done.returncode == 3 and "warning: " in done.stderr), done.stderr
+        return Prepared(self, done.stderr + done.stdout, done.returncode)
 
     def refusal(self, commits, *options):
         """The error of an undo that is refused, on one line; no schema may be left."""
@@ -80,13 +87,16 @@ class Database:
 class Prepared:
     database: Database
     screen: str
+    code: int = 0  # of the command that has written the file
 
     @property
     def schema(self):
         return re.search(r"restored_\d+_\d+", self.screen)[0]
 
-    def run(self, *options, code=0):
-        """Run the command that the screen ends with."""
+    def run(self, *options, code=None):
+        """Run the command that the screen ends with. It repeats that command's doubts, and skipped rows are one more."""
+        if code is None:
+            code = 3 if options == SKIP else self.code
         return self.database.haop(*shlex.split(self.screen.splitlines()[-1])[1:], *options, code=code)
 
     def conflicts(self, table, key="id"):

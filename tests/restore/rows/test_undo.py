@@ -318,8 +318,8 @@ def test_file_lists_the_rows_whose_key_may_have_been_reused_after_it_was_written
     shop.write(USERS)
     prepared = shop.prepare(shop.commit(mistake))
     shop.write(REUSE_LAST_ID)
-    assert (
-        f"WARNING:  public.{table}: rows to check: 1; see: TABLE {prepared.schema}.{table}_to_check" in prepared.run()
+    assert f"WARNING:  public.{table}: rows to check: 1; see: TABLE {prepared.schema}.{table}_to_check" in prepared.run(
+        code=3
     )
     assert shop.sql(f"SELECT id FROM {prepared.schema}.{table}_to_check") == [(20,)]
 

@@ -8,11 +8,13 @@ from contextlib import ExitStack
 import pytest
 
 from haop.agent import postmaster
+from haop.system import pidfd
 
 
 @pytest.fixture
-def start(tmp_path):
+def start(tmp_path, monkeypatch):
     """Starts a process named postgres in the data directory."""
+    monkeypatch.setattr("os.pidfd_open", pidfd.open_process, raising=False)  # Unlike Debian's, conda's Python lacks it.
     (program := tmp_path / "postgres").symlink_to(shutil.which("cat"))
     with ExitStack() as stack:
         yield lambda: stack.enter_context(subprocess.Popen([program], cwd=tmp_path, stdin=subprocess.PIPE))
