@@ -94,7 +94,7 @@ class Prepared:
         return re.search(r"restored_\d+_\d+", self.screen)[0]
 
     def run(self, *options, code=None):
-        """Run the command that the screen ends with. It repeats that command's doubts, and skipped rows are one more."""
+        """Run the command that the screen ends with. It repeats the undo's doubts, and a skipped row is one."""
         if code is None:
             code = 3 if options == SKIP else self.code
         return self.database.haop(*shlex.split(self.screen.splitlines()[-1])[1:], *options, code=code)
