@@ -59,6 +59,8 @@ lock: $(STAMP) ## Pin by hash what haop and its demo application are installed w
 	$(BIN)/python -m venv --clear --without-pip .venv/.locked
 	$(BIN)/pip --python .venv/.locked/bin/python install --quiet --require-hashes --requirement requirements.txt
 	$(BIN)/cyclonedx-py environment .venv/.locked --pyproject pyproject.toml --output-reproducible --output-file sbom.cdx.json
+	# cyclonedx-py does not see a version that the build determines.
+	sed -i "s/^      \"type\": \"application\"$$/&,\n      \"version\": \"$$($(BIN)/haop --version | cut -d' ' -f2)\"/" sbom.cdx.json
 
 bench: $(STAMP) ## Measure the README's table on a quiet machine, and rewrite it
 	$(BIN)/python -m benchmarks.survival

@@ -31,7 +31,7 @@ from tests.backup.support import (
     time_between_commits,
     with_repository,
 )
-from tests.conftest import require
+from tests.conftest import SEED, require
 from tests.disks import fill_folder, skip_reason, small_folder
 from tests.support import Quiet
 
@@ -199,9 +199,15 @@ class History:
 
 
 @pytest.mark.parametrize(
-    ("seed", "length"), [(1619, 4), *(pytest.param(seed, 9, marks=pytest.mark.soak) for seed in range(40))]
+    ("seed", "length"),
+    [
+        (1619, 4),
+        pytest.param(SEED, 4, marks=pytest.mark.ci, id="seeded"),
+        *(pytest.param(seed, 9, marks=pytest.mark.soak) for seed in range(40)),
+    ],
 )
 def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
+    print(f"SEED={seed}")
     rng = random.Random(seed)
     events = rng.choices(EVENTS, k=length)
     with ExitStack() as stack:

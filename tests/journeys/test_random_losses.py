@@ -5,10 +5,10 @@ from contextlib import nullcontext
 
 import pytest
 
-from tests.conftest import require_hosts
+from tests.conftest import SEED, require_hosts
 from tests.core.compose.current_engine import require_engine
 from tests.journeys.losses import trial
-from tests.journeys.losses.histories import named
+from tests.journeys.losses.histories import drawn, named, shortened
 from tests.releases.versions import CURRENT, released
 
 # It loses the machine only at its end: each loss costs a host and a restore.
@@ -32,7 +32,11 @@ def version():
 
 @pytest.mark.parametrize(
     "history",
-    [*named(IN_MATRIX), *(pytest.param(each, marks=pytest.mark.soak) for each in named(CHOSEN))],
+    [
+        *named(IN_MATRIX),
+        pytest.param(shortened(drawn(SEED)), marks=pytest.mark.ci, id="seeded"),
+        *(pytest.param(history, marks=pytest.mark.soak) for history in named(CHOSEN)),
+    ],
     ids=lambda history: history.seed,
 )
 def test_restore_on_an_empty_host_has_all_that_was_promised(history, version, folder):

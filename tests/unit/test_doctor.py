@@ -437,6 +437,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "addons/logical/findings.py",
         "core/engines/patroni/lag.py",
         "backup/store/findings.py",
+        "backup/store/hooks.py",
         "restore/drill/feature.py",
     )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "addons/pooler"))

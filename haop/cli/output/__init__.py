@@ -5,7 +5,7 @@ Every command imports this module, also for --help, so rich is imported only whe
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import typer
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 type Document = Mapping[str, Any]
 # A line; something that rich lays out; or a call that prints in a way of its own, such as `styled`.
 type Part = RenderableType | Callable[[], None]
-_Entry = TypeVar("_Entry")
 
 
 class Result(NamedTuple):
@@ -48,7 +47,7 @@ def show(result: Result | str, as_json: bool = False) -> None:
 
 
 def show_stream[Entry](
-    entries: Iterable[_Entry], as_json: bool, text: Callable[[_Entry], None], document: Callable[[_Entry], Document]
+    entries: Iterable[Entry], as_json: bool, text: Callable[[Entry], None], document: Callable[[Entry], Document]
 ) -> None:
     """Print each entry as it comes: with `text`, or as one line of JSON."""
     from haop.cli.output.console import print_line

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from haop.model.config import container, limits
 from haop.model.config.application import ApplicationSpec, endpoint_volume_of
@@ -78,7 +78,6 @@ _IGNORED = {
     "hosts": ("guard", "local"),
     "container": ("local",),
 }  # tables, by runtime
-_Spec = TypeVar("_Spec", bound="ClusterSpec")
 _OF_HOSTS = ("hosts", "etcd", "patroni")
 _WORD = re.compile(r"[A-Za-z]+")
 _ANY_FOLDER = re.compile(r".+", re.DOTALL)
@@ -448,7 +447,7 @@ def upgrade_hint(found: str, wanted: int) -> str:
     return f"; then: haop upgrade --to {wanted}" if found.isdigit() and int(found) < wanted else ""
 
 
-def _with_container[Spec: "ClusterSpec"](spec: _Spec, top: Table) -> _Spec:
+def _with_container[Spec: ClusterSpec](spec: Spec, top: Table) -> Spec:
     """Return the specification with the container of `[container]` as its only node."""
     return replace(
         spec,

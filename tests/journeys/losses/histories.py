@@ -44,6 +44,11 @@ def drawn(seed: int) -> History:
     return History(seed, Stack(**values), tuple(steps))
 
 
+def shortened(history: History) -> History:
+    """Return the first two steps. The machine is lost only at the end, because each loss costs a host and a restore."""
+    return replace(history, steps=tuple(tuple(name for name in step if name != LOSS) for step in history.steps[:2]))
+
+
 def _hand(seed: int, name: str, deck: list[str]) -> list[str]:
     block, place = divmod(seed, _BLOCK)
     return random.Random(f"{name} {block}").sample(deck, len(deck))[place::_BLOCK]

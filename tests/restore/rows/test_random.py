@@ -16,6 +16,8 @@ from tests.restore.rows.support import SKIP
 from tests.support import Quiet
 from tests.tiers.versions import OLDEST
 
+pytestmark = pytest.mark.ci
+
 HISTORIES = 24  # each in a schema of its own, so that two recoveries serve them all
 TABLES = """
     CREATE TABLE teams (

@@ -6,7 +6,7 @@ The WAL does not say which session made a commit, so a run is known only by its 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from haop.restore.rows.chosen.journal import Version, Write
 from haop.restore.rows.chosen.state import Reference, State
@@ -19,10 +19,7 @@ class _Timed(Protocol):
     def time(self) -> datetime: ...
 
 
-_Event = TypeVar("_Event", bound=_Timed)
-
-
-def chained[Event: _Timed](events: Iterable[_Event], anchors: Collection[_Event]) -> Iterator[_Event]:
+def chained[Event: _Timed](events: Iterable[Event], anchors: Collection[Event]) -> Iterator[Event]:
     """Yield the anchors, and the events that only short pauses separate from one of them."""
     run, is_anchored = list[Event](), False
     for event in sorted({*events, *anchors}, key=lambda each: each.time):
