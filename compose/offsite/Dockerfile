@@ -12,5 +12,6 @@ RUN mkdir /found && cp "$(command -v rclone)" /found/rclone && { cat /etc/ssl/ce
 FROM python:3.15-slim-trixie
 COPY --from=rclone /found/rclone /usr/local/bin/
 COPY --from=rclone /found/trusted /etc/ssl/certs/rclone-image.pem
+# An rclone that needs other files of its image fails here, and not later in the service.
 # The base has no bytecode, and each temporary container would compile these modules again.
-RUN python3 -c 'import concurrent.futures.thread, dataclasses, datetime, gzip, hashlib, json, pathlib, runpy, subprocess, tempfile, typing'
+RUN rclone version && python3 -c 'import concurrent.futures.thread, dataclasses, datetime, gzip, hashlib, json, pathlib, runpy, subprocess, tempfile, typing'

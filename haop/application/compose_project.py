@@ -12,6 +12,7 @@ from typing import Any
 from haop.clients.docker.compose import reason_without_values, with_usable_builder
 from haop.errors import CommandFailed
 from haop.system import state_file
+from haop.system.files import file_type
 from haop.system.programs import run
 
 _SECONDS = 600.0  # an image may have to be pulled or built
@@ -88,7 +89,7 @@ def start(project: ComposeProject, *names: str, keeps_images: bool = False) -> N
 
 def existing_files(project: ComposeProject) -> list[str]:
     """Return the project's Compose files that exist on disk."""
-    return [file for file in project.files if Path(file).exists()]
+    return [file for file in project.files if file_type(Path(file))]
 
 
 @contextmanager

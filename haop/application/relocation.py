@@ -13,13 +13,14 @@ from haop.application.override import Override
 from haop.core.project import CONFIG, toml_text
 from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.errors import HaopError, Refused
+from haop.system.files import file_type
 
 
 def has_moved(override: Override, root: Path) -> bool:
     """Return whether the application's folder, which holds `root`, was renamed. A copied folder does not count."""
     here = replace(override, file=moved_path(override.file, override.project.folder, str(root.parent)))
     return (
-        not Path(override.project.folder, root.name, CONFIG).exists()
+        not file_type(Path(override.project.folder, root.name, CONFIG))
         and here != override
         and override_file.is_written(here)
     )

@@ -30,6 +30,7 @@ from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.backup.repository import Health
@@ -66,6 +67,21 @@ class BackupFeature(Feature):
             folder.require_data(cluster)
         else:
             folder.check(cluster)
+
+    def after_new_code(self, cluster: Cluster, progress: Progress) -> None:
+        """Replace the container of the offsite service, whose image may be unable to run the new script."""
+        runtime, name = cluster.runtime, Offsite.name
+        if not (cluster.deployment.in_containers and name in cluster.project.spec.sidecars):
+            return
+        if (state := runtime.state(name).state) in {State.ABSENT, State.UNKNOWN}:
+            return
+        service = cluster.sidecar(name)
+        with tolerated("the offsite service may not work until haop up"):
+            if runtime.create({name: service}, progress.step):
+                runtime.stop(name)
+                runtime.create({name: service}, progress.step)
+            if state is State.RUNNING:
+                runtime.start(service)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         """Refuse to start a cluster over several hosts if no node has data, but a host has a backup repository."""

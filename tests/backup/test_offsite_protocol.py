@@ -1,5 +1,6 @@
 """The offsite service with rclone and an S3 mock, one pass at a time, on a repository of made-up files."""
 
+import errno
 import os
 import re
 import shutil
@@ -13,6 +14,7 @@ from haop.backup.repository import active_lineages, parse_lineages
 from haop.backup.store.rules import journal
 from haop.backup.store.rules.objects import WAL
 from haop.backup.store.worker import description, pruning
+from haop.backup.store.worker.folder import Folder
 from haop.backup.store.worker.rclone import Rclone
 from haop.errors import HaopError
 from tests.backup.made_up import FIRST, SECOND, SIZE, segment, wal
@@ -26,6 +28,29 @@ def test_upload_records_up_to_when_the_archive_was_complete(machine):
     (first := machine()).put("current", "1767225700.5 1 0/100060\n")
     first.start()
     assert (first.home / "offsite.complete").read_text() == "1767225700.5\n"
+
+
+def test_segment_that_was_empty_for_a_while_is_uploaded_once_it_is_filled(machine):
+    first, partial = machine(), f"wal/{segment(2)}.partial"
+    first.write(partial, b"")
+    first.start().run(*["copy_changes"] * 6)
+    first.put(partial, wal(1000))
+    first.run("copy_changes")
+    first.assert_wal_is_stored()
+
+
+def test_unreadable_description_of_a_backup_stops_no_wal(machine, monkeypatch):
+    first, content = machine().start(), Folder.content
+
+    def failing(folder, name):
+        if name.endswith(".info"):
+            raise OSError(errno.EIO, "Input/output error")
+        return content(folder, name)
+
+    monkeypatch.setattr(Folder, "content", failing)
+    first.put(f"wal/{segment(2)}", wal(1000))
+    first.run("copy_changes")
+    first.assert_wal_is_stored()
 
 
 def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store, monkeypatch):

@@ -50,19 +50,29 @@ class StoreClient:
             Refused: rclone cannot run where it would reach the store.
             HaopError: the command failed.
         """
-        uses_docker, script = self._uses_docker(), self._script(arguments)
+        image, script = self._image() if self._uses_docker() else None, self._script(arguments)
         try:
-            if not uses_docker:
+            if not image:
                 return programs.run(("sh", "-s"), stdin=script, timeout=None).stdout
-            docker, rclone_image = Docker(), self.image or self.access.offsite.rclone_image
-            with closing(docker.client):
-                image = store_program.provide_image(docker, rclone_image, progress.show)
             return script_container.run(image, script, self.network)
         except CommandFailed as error:
             _, is_own, reason = error.reason.partition("FATAL:  haop: ")
             if not is_own:
                 raise
             raise HaopError(reason) from error
+
+    def _image(self) -> str | None:
+        """Return the image of the store's program; None if it cannot be built, and this machine has an rclone."""
+        docker = Docker()
+        with closing(docker.client):
+            try:
+                return store_program.provide_image(
+                    docker, self.image or self.access.offsite.rclone_image, progress.show
+                )
+            except CommandFailed:
+                if self.in_container or not shutil.which("rclone"):  # The service would need the image.
+                    raise
+        return None
 
     def _uses_docker(self) -> bool:
         address = self.access.endpoint or self.access.url

@@ -3,6 +3,7 @@
 Adopted volumes are identified by their name or path in `haop.toml`: labels cannot be added to an existing volume.
 """
 
+import stat
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -17,6 +18,7 @@ from haop.clients.docker import listing
 from haop.clients.docker.engine import translate_errors, with_retries
 from haop.errors import Refused
 from haop.model.hint import Hint
+from haop.system.files import file_type
 
 INTERNAL = "io.haop.internal"  # the label of a container that haop adds and removes by itself
 
@@ -114,7 +116,7 @@ def created_at(client: docker.APIClient, volume: str) -> float | None:
 def exists(client: docker.APIClient, volume: str) -> bool:
     """Return whether the volume or folder exists."""
     if volume.startswith("/"):
-        return Path(volume).is_dir()
+        return stat.S_ISDIR(file_type(Path(volume)))
     with translate_errors(f"inspect the volume {volume}"):
         try:
             client.inspect_volume(volume)

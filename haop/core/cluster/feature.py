@@ -90,7 +90,7 @@ class Feature:
         return ()
 
     def after_new_code(self, cluster: Cluster, progress: Progress) -> None:
-        """Replace a container that restarts by itself with the code that any command has just applied."""
+        """Replace a container whose image cannot run the code that any command has just applied."""
 
     def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
         """Write the feature's lost files outside the project folder, before the configuration is adapted."""

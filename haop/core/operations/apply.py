@@ -29,8 +29,8 @@ def apply(
     """Install the configuration in `cluster` as the one to run, and create these services for it; by default all.
 
     It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
-    with only haop's own edits. Nothing is started or restarted, but for the guard after an update of haop. `is_staged`:
-    this command has applied the same configuration before, so only missing Docker resources are created.
+    with only haop's own edits. Nothing is started or restarted, but for haop's own services after an update.
+    `is_staged`: this command has applied the same configuration before, so only missing Docker resources are created.
 
     Raises:
         Refused: the configuration is the folder's, and a file of `stack/` was edited by hand.

@@ -120,7 +120,7 @@ def _may_share_resources(folder: Path, project: Project) -> bool:
         return False
     try:
         other = peek(folder)
-        if not (other and (other.state_directory or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
+        if not (other and (other.state_directory or other.spec.hosts or NODE_FOLDERS.exists(other))):
             return False
         return not {*_shareable_resources(other)}.isdisjoint(_shareable_resources(project))
     except BadConfiguration:

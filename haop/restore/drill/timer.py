@@ -7,7 +7,8 @@ import hashlib
 from collections.abc import Iterator
 from contextlib import suppress
 
-from haop.backup.config import Archive, archive_with_files
+from haop.backup import store_program
+from haop.backup.config import Archive, Offsite, archive_with_files
 from haop.backup.files.jobs import OWN_FILES
 from haop.backup.files.records import SELECTION
 from haop.clients.docker import compose, engine, file_workers
@@ -67,6 +68,8 @@ def _start(cluster: Cluster, docker: Containers, socket: str, progress: Progress
         each.in_project: each.path(project).read_bytes() for each in (DRILL_ACCESS, SELECTION) if each.exists(project)
     }
     version = hashlib.sha256(b"".join([package.digest().encode(), *files.values()])).hexdigest()[:16]
+    # The timer's container cannot build the image in which the drill reads the store.
+    store_program.provide_image(docker, str(project.spec.sidecars[Offsite.name].image), lambda _line: None)
     if file_workers.running_version(docker, name) == version:
         return
     stop(cluster)

@@ -26,6 +26,7 @@ from haop.core.project import CONFIG, Project, adopted_projects, load, load_fold
 from haop.errors import HaopError, Refused
 from haop.steps.adoption import renamed
 from haop.steps.adoption.container import connect_client
+from haop.system.files import file_type
 from haop.system.progress import Progress
 
 
@@ -62,7 +63,7 @@ def reclaim_service(cluster: Cluster, progress: Progress) -> None:
     if named.resolve() == project.root:
         if _has_other_cluster(project, override):  # haop was killed between the two steps
             database_service.point_at_cluster(cluster, progress)
-    elif not (named / CONFIG).exists():
+    elif not file_type(named / CONFIG):
         if override_file.is_for_hosts(override) and not project.spec.hosts:
             database_service.point_at_cluster(cluster, progress)
     elif moved.departure(other := load(named)) or moved.arrival(other):

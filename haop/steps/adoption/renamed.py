@@ -14,6 +14,7 @@ from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.core.state.records.failover import PAUSE_DOWN
 from haop.errors import Refused
 from haop.model.hint import only_up
+from haop.system.files import file_type
 from haop.system.progress import Progress
 
 
@@ -61,7 +62,7 @@ def apply_rename(
 
 def _apply_project_folder_rename(root: Path, record: AdoptionRecord) -> None:
     override = record.override
-    if override and (named := override_file.named_folder(override)) and not (named / CONFIG).exists():
+    if override and (named := override_file.named_folder(override)) and not file_type(named / CONFIG):
         replace(
             record, override=relocation.write_names(replace(override, copy=_backup_path(override, root)), root)
         ).save(root)

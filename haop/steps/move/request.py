@@ -18,6 +18,7 @@ from haop.steps.move import abandonment, checks, plan, procedure, services, succ
 from haop.steps.move.plan import MovePlan
 from haop.steps.move.stage import Stage, stage_of
 from haop.system.dialogue import Operator, on_interrupt
+from haop.system.files import file_type
 
 
 class ServingCluster(NamedTuple):
@@ -92,7 +93,7 @@ def dry_run(
 def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> MoveOutcome:
     """Start this cluster again after a `haop move`, giving up the writes of the cluster that replaced it."""
     departure = moved.departure(cluster.project)
-    other = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
+    other = _counterpart(cluster) if departure is None or file_type(Path(departure.to)) else None
     question = "Start this cluster again, without what was written since it moved?"
     with _locked(other) if other else nullcontext():
         planned = plan.plan_abandonment(cluster, other)

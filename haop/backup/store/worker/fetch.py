@@ -168,7 +168,13 @@ def _move(path: Path, place: Path) -> None:
     """Between two disks the file is copied, which would follow a link at its place."""
     if place.is_symlink():
         place.unlink()
+    status = path.lstat()
     shutil.move(path, place)
+    if place.lstat().st_uid == status.st_uid:  # Only a copy has lost its owner.
+        return
+    if place.is_dir():
+        _give_away(place, status.st_uid, status.st_gid)
+    os.lchown(place, status.st_uid, status.st_gid)
 
 
 def _give_away(top: Path, user: int, group: int) -> None:

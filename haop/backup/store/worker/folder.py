@@ -113,7 +113,7 @@ class Folder:
         """Return a backup; None if its .info is missing or damaged."""
         try:
             backup = replace(parse_backup(self.text(f"backups/{name}.info")), id=name)
-        except ValueError:
+        except OSError, ValueError:  # A failing disk must not stop the uploads of the WAL.
             return None
         return backup if backup.parent is None or _INFO.fullmatch(f"{backup.parent}.info") else None
 

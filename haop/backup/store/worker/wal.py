@@ -34,6 +34,7 @@ class NewWal:
         self._copy, self._sent = session.work / "partial", session.work / "sent"
         self._sent_segment = ""  # The journal's newest batch has this segment as the file `_sent` has it.
         self._due, self._idleness = _Due(), Idleness()
+        self._partials: list[str] = []  # An empty one is filled in place, which does not change the folder.
         self._budget = (0, 0)  # the hour, and the requests that are left in it
         self.first_needed = ""
         self.journal_has = ("", 0)  # the partial segment of the last upload, and when that began
@@ -60,9 +61,10 @@ class NewWal:
         self._inventory.review()
 
     def _look(self) -> None:
-        files = self._session.folder.signature("wal", f"wal/{self._due.receiving}{PARTIAL}")
+        files = self._session.folder.signature("wal", *self._partials)
         inputs = (files, self._inventory[WAL], self._sent_segment, self._due)
         if self._due.offset is not None or not self._idleness.is_idle(inputs):
+            self._partials = [f"wal/{name}" for name in self._session.folder.names("wal") if name.endswith(PARTIAL)]
             self._due = self._find_due()
             self._idleness.succeeded(inputs)
 

@@ -16,7 +16,7 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import Confirmations
 from haop.model.settings import ARCHIVE
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.files import sync_folder
+from haop.system.files import file_type, sync_folder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,7 +161,7 @@ def forget(project: Project) -> None:
         HaopError: it cannot be removed.
     """
     path = UNCONFIRMED_STANDBYS.path(project)
-    if not (path.exists() or project.is_state_directory_lost):
+    if not (file_type(path) or project.is_state_directory_lost):
         return
     try:
         UNCONFIRMED_STANDBYS.remove(project)

@@ -24,7 +24,7 @@ from haop.core.state.records.configuration import Placement
 from haop.core.state.records.runtimes import CONTAINER_DEFINITION, PROTECTED_DEFINITIONS
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import image_layout
-from haop.model.config.sidecar_roles import RunsGuard
+from haop.model.config.sidecar_roles import RunsGuard, StoresConfiguration
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Service
@@ -87,6 +87,11 @@ class ContainerCreator:
         if running and needed and (missing := [each for each in self._missing_images() if each in needed]):
             with step(f"pull {', '.join(missing)}") as report:  # before any container is stopped or claimed
                 self._run("pull", *(name for name in services if self._image(name) in missing), report=report)
+        # The script that is applied below runs only in the service's new image, so a failed build must come first.
+        uploaders = [services[name] for name in StoresConfiguration.among(self._spec.sidecars) if name in running]
+        if unbuilt := [service for service in uploaders if not self._containers.has_image(str(service.image))]:
+            with step(f"build the image of {unbuilt[0].name}") as report:
+                self._build(unbuilt, report)
         stale = outdated if self._containers.have_networks(*networks) else existing
         due = [name for name in services if name not in existing or (name in stale and name not in running)]
         if not (is_applied := self._is_applied()):
