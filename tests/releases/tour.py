@@ -91,7 +91,7 @@ class Tour:
 
     def repair(self) -> None:
         """A manual failover, rejoin and rebuild."""
-        self.run("guard stop", "--yes")
+        self.run("guard stop")
         old = self.visit("status", code=3)["primary"]
         Cluster.of(load(self.project)).runtime.kill(old)
         self.visit("status", code=4)
