@@ -76,7 +76,8 @@ class Machine:
         begun, is_json = time.monotonic(), command.endswith("--json")
         environment = shlex.join(f"{name}={value}" for name, value in variables.items())
         streams = "" if is_json else "2>&1"
-        done = self.attempt(f"cd {self.haops_folder}; env {environment} {self._python} -m haop {command} {streams}")
+        python = shlex.quote(self._python)
+        done = self.attempt(f"cd {self.haops_folder}; env {environment} {python} -m haop {command} {streams}")
         self._say(f"haop {command}: exit code {done.returncode}, {time.monotonic() - begun:.0f} s")
         print(done.stderr if is_json else done.stdout)
         if "Traceback (most recent call last)" in done.stdout + done.stderr:
