@@ -167,6 +167,7 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
     earlier = json.loads((stack.folder / follow(stack, outcome, "deployment") / "compose.yaml").read_text())
     assert earlier["services"]["app"]["environment"] == {"RELEASE": "1"}
 
+    stack.haop("down")  # While its services run, haop would replace the new data as those of any cluster.
     stack.docker("compose", "rm", "--stop", "--force", "db")
     stack.docker("volume", "rm", f"{stack.name}_data")
     stack.up("db")

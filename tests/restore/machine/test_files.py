@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import contextmanager
+from datetime import UTC, datetime
 
 import pytest
 
@@ -62,8 +63,9 @@ def test_production_starts_with_all_its_files(lost):
         assert described(uploads(new)) == new.uploads
         seen = new.docker("compose", "exec", "app", "cat", "/licence.key", "/media/song.ogg", "/src/manage.py")
         assert seen == "the licencela laversion 2"
+        before_loss = datetime.now(UTC).isoformat()  # The guard may take a snapshot at any moment.
         (uploads(new) / "late.png").unlink()
-        new.haop("restore", "file", "uploads/late.png")
+        new.haop("restore", "file", "uploads/late.png", "--to-time", before_loss)
         assert (uploads(new) / "late.png").read_text() == "late"
         assert "files: " in new.haop("backup")
 

@@ -40,7 +40,8 @@ def test_restore_keeps_old_data_configuration_and_passwords(shop):
     shop.haop("restore", "cluster", "--to-name", "before", code=2)  # nobody has answered the question
     assert shop.sql(kept) == before
 
-    printed = shop.haop("restore", "cluster", "--to-name", "before", "--keep-sequences", "--yes")
+    printed = shop.haop("restore", "cluster", "--to-name", "before", "--keep-sequences", "--yes", code=3)
+    assert "unknown: the password of shop was changed after the target" in printed
     volume = re.search(r"docker volume rm (\S+)", printed)[1]
 
     assert shop.sql("SELECT nextval('orders_id_seq')") == "90001"
