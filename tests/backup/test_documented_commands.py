@@ -129,7 +129,7 @@ def lose_the_cluster(operator):
     operator.note_the_time()
     operator.order(-8)
     operator.lose_all_nodes()
-    operator.type("restore", "cluster", "--line", "original", "--to-time", operator.values[TIME])
+    operator.type("restore", "cluster", "--line", "original", "--to-time", operator.values[TIME], answer="y")
     assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6, 7]
 
 

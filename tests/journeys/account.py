@@ -73,7 +73,8 @@ class Account(Shell):
     def install(self, source=checkout.ROOT):
         """Install the haop of that source tree, in place of any other."""
         shutil.rmtree(self.file(self.home / "haop"), ignore_errors=True)
-        for name in ("haop", "templates", "compose"):
+        of_release = ["compatibility"] if (source / "compatibility").is_dir() else []  # 0.6.0 needs that folder.
+        for name in ("haop", "templates", "compose", *of_release):
             self.put(source / name, self.home / "haop" / name)
 
     def _create_environment(self):

@@ -1,6 +1,6 @@
 """salvage: the WAL that a rewind or a rebuild discarded, and that no other node has."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,10 +12,6 @@ from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.cli.policy import Policy
 from haop.errors import HaopError, Refused
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -83,12 +79,15 @@ def remove(
     """
     from haop.cli.output.salvage import description, removed
     from haop.core.operations import salvage
+    from haop.model.values import minutes_or_months
 
-    before = _moment_of_age(older) if older else None
+    if count := minutes_or_months(older or ""):
+        raise Refused(f"--older {older} can mean minutes or months", hint=f"write {count}min or {count}mo")
     project = open_cluster(ctx, changing="salvage remove").project
     if bool(names) == bool(older):
         raise Refused("give either names or --older", hint="haop salvage list")
-    if before:
+    if older:
+        before = values.moment("--older", older, ages=True)
         kept = tuple(wal for wal in salvage.list_folders(project) if wal.kept_at < before)
     else:
         kept = salvage.select_folders(project, names or [])
@@ -97,11 +96,3 @@ def remove(
         Terminal(yes).confirm(f"Delete permanently:{descriptions}\nContinue?")
         salvage.remove(project, kept)
     show(removed(kept, salvage.size(project)))
-
-
-def _moment_of_age(text: str) -> datetime:
-    from haop.model.values import minutes_or_months
-
-    if count := minutes_or_months(text):
-        raise Refused(f"--older {text} can mean minutes or months", hint=f"write {count}min or {count}mo")
-    return values.moment("--older", text, ages=True)
