@@ -105,7 +105,7 @@ def test_restore_without_disk_space_is_refused_before_any_change(runtime: str, h
             take_backup(cluster)
             fill(cluster, "db1")
             done = haop("-C", str(cluster.project.root), "restore", "cluster", "--latest", "--yes")
-            assert (done.code, "free some space" in done.err) == (1, True), done.err
+            assert (done.code, "free some space" in done.err) == (2, True), done.err
             remove_filler(cluster, "db1")
             up(cluster, Quiet())  # the primary exits if it needed a new segment meanwhile
             write(cluster, 11, 12)

@@ -82,7 +82,7 @@ def test_an_undo_is_labelled_and_its_scratch_tables_are_not_listed(shared):
     prepared.run(code=1)
     skipping = prepared.run(*SKIP)
     later = shop.commit("UPDATE prices SET price = -1 WHERE id > 100")
-    again = prepared.run()
+    again = prepared.run(code=3)
     shop.sql(f"DROP SCHEMA {prepared.schema} CASCADE")
 
     assert "only copy of the skipped rows" in skipping.splitlines()[-1]

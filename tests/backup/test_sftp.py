@@ -1,10 +1,11 @@
 """The offsite copy over SFTP, against a local OpenSSH server."""
 
-import shutil
+import json
 
 import pytest
 
 from haop.backup.service import OffsiteStore
+from haop.backup.store.worker.reader import FOR_FETCH
 from haop.core.cluster import Cluster
 from haop.core.project import load_folder
 from haop.errors import BadConfiguration
@@ -16,19 +17,17 @@ from tests.backup.support import archived, await_archived, rows, take_backup, wr
 __all__ = ["server"]  # fixtures
 
 
-def outdate_kept_listing(monkeypatch, cluster, scratch):
+def outdate_kept_listing(monkeypatch, cluster):
     """Let the listing that a fetch reuses name WAL objects which the store has replaced since. Returns their names."""
     fetch, outdated = OffsiteStore.fetch, []
 
     def fetch_after_replacement(*arguments, **options):
-        for listing in cluster.project.root.rglob("listing.tar"):
-            shutil.unpack_archive(listing, scratch)
-            objects = [line.split() for line in (scratch / "objects").read_text().splitlines()]
-            for each in (each for each in objects if each[0].startswith("wal/")):
-                each[1] = f"{each[0]}~9"
-                outdated.append(each[1])
-            (scratch / "objects").write_text("".join(f"{' '.join(each)}\n" for each in objects))
-            shutil.make_archive(listing.with_suffix(""), "tar", scratch)
+        for listing in cluster.project.root.rglob(FOR_FETCH):
+            *_, objects = kept = json.loads(listing.read_text())
+            for row in (row for row in objects if row[0].startswith("wal/")):
+                row[0] += "~9"
+                outdated.append(row[0])
+            listing.write_text(json.dumps(kept))
         fetch(*arguments, **options)
 
     monkeypatch.setattr(OffsiteStore, "fetch", fetch_after_replacement)
@@ -62,7 +61,7 @@ def test_sftp_store_requires_the_pinned_host_key(runtime, server, folder, haop, 
             haop("-C", str(cluster.project.root), "up", "--yes")
             sync_offsite(cluster)
             lose_all_disks(haop, cluster)
-            outdated = outdate_kept_listing(monkeypatch, cluster, folder / "listing")
+            outdated = outdate_kept_listing(monkeypatch, cluster)
             done = haop("-C", str(cluster.project.root), "restore", "cluster", "--yes")
             assert outdated
             assert rows(Cluster.of(cluster.project)) == {*range(1, 21)}, done
