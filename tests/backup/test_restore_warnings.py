@@ -15,7 +15,7 @@ UNFIT_INDEX = """CREATE COLLATION public.sorted (locale = 'C');
     UPDATE pg_collation SET collcollate = 'C.utf8', collctype = 'C.utf8', collversion = '1.0' WHERE collname = 'sorted';
     CREATE FUNCTION public.refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE $$frozen$$; END';
     CREATE EVENT TRIGGER frozen ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION public.refuse()"""
-AFTER_THE_SKIP = {"numbers": 100002, "unused": 100002, "short": 16385, "imported": 5100001, "wheel": 1}
+AFTER_THE_SKIP = {"numbers": 100001, "unused": 100001, "short": 16384, "imported": 5100000, "wheel": 1}
 
 
 def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(runtime, haop, folder):

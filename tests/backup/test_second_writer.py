@@ -74,7 +74,7 @@ def test_restore_rehearsal_does_not_take_over_the_repository(shop, haop):
             waiting_for="the rehearsal to stop archiving",
         )
         assert "archives nothing" in finding.message
-    done = run(haop, shop, "restore", "cluster")
+    done = run(haop, shop, "restore", "cluster", "--yes")
     assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
     run(haop, shop, "restore", "cluster", "--line", "original", "--yes")
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}

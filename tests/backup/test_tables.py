@@ -115,9 +115,9 @@ def create_restore_point(cluster: Cluster, haop: Haop, name: str) -> None:
     assert haop("-C", str(cluster.project.root), "restore-point", name).code == 0
 
 
-def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
+def restore(cluster: Cluster, haop: Haop, point: str, *options: str, code: int = 0) -> str:
     done = haop("-C", str(cluster.project.root), "restore", "table", "--sql-only", "--to-name", point, *options)
-    assert done.code == 0, done.err
+    assert done.code == code, done.err
     print(done.out)
     return done.out
 
@@ -332,7 +332,7 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
     )
     create_restore_point(shared, haop, "said")
     query(shared, "DROP SCHEMA said CASCADE")
-    out = restore(shared, haop, "said", *(f"--table=said.{name}" for name in ("files", "more", "part", "bait")))
+    out = restore(shared, haop, "said", *(f"said.{name}" for name in ("files", "more", "part", "bait")))
     assert re.findall(r"\.(\w+) has (\d+) rows", out) == [
         ("files", "2"),
         ("more", "1"),
@@ -389,7 +389,7 @@ def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, 
     query(shared, "DROP SCHEMA books CASCADE; DROP TABLE plain, buffers; DROP EXTENSION pg_buffercache", other)
     before, where = query(shared, roles), ("-C", str(shared.project.root))
 
-    out = restore(shared, haop, "books", "--database", other, "--schema", "books")
+    out = restore(shared, haop, "books", "--database", other, "--schema", "books", code=3)
     assert (".entries has 2 rows" in out, "rows of unlogged tables: books.scratch" in out) == (True, True)
     with pytest.raises(psycopg.errors.InsufficientPrivilege):
         as_application(shared, f"TABLE {out.split('.')[0]}.entries", other)
@@ -420,18 +420,18 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     query(shared, "CREATE DATABASE later")
     before = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
     for arguments, code, message in (
-        (("app.nothing"), 1, "no table app.nothing then; tables of that schema: "),
+        (("app.nothing",), 1, "no table app.nothing then; tables of that schema: "),
         (("app.customers", "app.seen"), 1, "app.seen is not a table"),
         (("--schema", "nothing"), 1, "no schema nothing then; schemas: app"),
         (("t", "--database", "later"), 1, "no database later then; databases: "),
         (("t", "--database", "never"), 2, "CREATE DATABASE never"),
         (("t", "--database", "never", "--dry-run"), 2, "CREATE DATABASE never"),
-        (("a.b.c"), 2, "is no name of a table"),
-        (("a b"), 2, "is no name of a table"),
+        (("a.b.c",), 2, "is no name of a table"),
+        (("a b",), 2, "is no name of a table"),
         (("", "--yes"), 2, "is no name"),
-        (("\udcff"), 2, "is no name"),
+        (("\udcff",), 2, "is no name"),
         (("--schema", "a.b"), 2, "is no name of a schema"),
-        (("pg_catalog.pg_authid"), 2, "is a system schema"),
+        (("pg_catalog.pg_authid",), 2, "is a system schema"),
         (("--database", "shop", "--yes"), 2, "restore which table?"),
     ):
         done = haop(
