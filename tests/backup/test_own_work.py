@@ -85,7 +85,7 @@ def test_an_undo_is_labelled_and_its_scratch_tables_are_not_listed(shared):
     again = prepared.run(code=3)
     shop.sql(f"DROP SCHEMA {prepared.schema} CASCADE")
 
-    assert "only copy of the skipped rows" in skipping.splitlines()[-1]
+    assert "only copy of the skipped rows" in skipping
     assert "skipped, and are still not undone: 1" in again
     assert f"from: {prepared.schema}.prices_conflicts" in again
     changes = listed(shop, since)

@@ -32,7 +32,9 @@ class Network:
         """Take the first network number that no other test uses."""
         for number in range(100):
             self.name, self.prefix = f"haop-test{number}", f"10.77.{number}"
-            if not subprocess.run(("ip", "netns", "add", self.name), check=False, capture_output=True).returncode:
+            # The first namespace makes /run/netns a mount, which would hide one that is added at the same time.
+            argv = ("flock", "/run/haop-test-netns.lock", "ip", "netns", "add", self.name)
+            if not subprocess.run(argv, check=False, capture_output=True).returncode:
                 return
         raise RuntimeError("all networks for tests are taken: ip netns list")
 
