@@ -177,6 +177,7 @@ def test_check_after_a_snapshot_locks_only_to_confirm_damage_that_the_cache_hide
         return sum(method == "PUT" and "/locks/" in url for method, url, _ in store.requests)
 
     assert (files.take(checks=True).check, locks()) == (StructureCheck(), 1)  # that of the snapshot
+    assert (files.repository.run(Check(reads_all=False), str, print), locks()) == ("", 1)
     truncate(store, "/index/")
     assert "error loading index" in files.take(checks=True).check.damage
     assert locks() == 3

@@ -58,8 +58,12 @@ def check(repositories: Repositories, job: Check) -> str:
 
 
 def find_damage(restic: Restic, job: Check) -> str:
-    """Verify the structure, and read a sample of the data or all. Return the damage."""
-    return _check(restic, "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}")
+    """Verify the structure, and read a sample of the data or all. Return the damage.
+
+    As in `check_structure`, the lock is taken only to confirm damage: that of a lost machine blocks its successor.
+    """
+    option = "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}"
+    return _check(restic, "--no-lock", option) and _check(restic, option)
 
 
 def check_structure(restic: Restic) -> StructureCheck:
