@@ -280,8 +280,9 @@ def test_restore_of_rows_equals_the_model(shop):
     ((target,),) = shop.sql("SELECT clock_timestamp()::text")
     before, after, command = delete(teams[6:])
     (taken, *_) = (row["email"] for key, row in before["members"].items() if key not in after["members"])
-    shop.write(script({"public": [writer.insert("members", email=taken[1:])]}))
     shop.write(script({"public": [writer.any(is_later=True) for _ in range(12)]}))
+    # This comes last, so that no random statement takes the conflict away.
+    shop.write(script({"public": [writer.insert("members", email=taken[1:])]}))
     expected = model.undo(RULES, before, after, state(shop, "public"))
     shop.haop(*command, "--to-time", target, "--skip-conflicts", code=3)
     assert state(shop, "public") == expected.state
