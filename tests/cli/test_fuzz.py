@@ -98,6 +98,7 @@ def projects(folder: Path, no_docker: None, monkeypatch: pytest.MonkeyPatch) -> 
             monkeypatch.setattr(runtime_class, method, starts_nothing)
     monkeypatch.setattr(time, "sleep", interrupted)
     monkeypatch.setattr(priority, "raise_priority", starts_nothing)  # the first step of a guard
+    monkeypatch.setattr(os, "execve", starts_nothing)  # A guard would replace this process with its own copy of haop.
     monkeypatch.setattr(console, "start_following", lambda: None)  # the test runner's stream has no file descriptor
     # Only psql interprets psql's arguments.
     monkeypatch.setattr(psql, "run_in_terminal", lambda *_arguments, **_words: 2)
