@@ -78,7 +78,7 @@ class Account(Shell):
             self.put(source / name, self.home / "haop" / name)
 
     def _create_environment(self):
-        """It shares the libraries of the tests. Their environment may be in root's home, unlike Python's own file."""
+        """Create a virtual environment with the tests' libraries, from the base interpreter that any user can run."""
         python = str(Path(sys.executable).resolve())
         self.run(python, "-m", "venv", "--without-pip", str(self.home / ".local"))
         environment = self.file(self.home / ".local")
