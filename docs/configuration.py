@@ -120,7 +120,8 @@ REQUIRED = "required"
 _WITH_HOST = "the host of the backups, else the first"
 # Defaults that depend on something else. The loader gives no value for them, or only that of a sample.
 DERIVED = {
-    "offsite.drill_every": "none",
+    "backup.files": "`true` where it can work",
+    "offsite.drill_every": '`"30d"`',
     "database.require_tls": "`false`; over several hosts `true`",
     "nodes[].host": "required over several hosts",
     "endpoint.replica_port": "`port` + 1, or 0 if `port` is 0",

@@ -36,6 +36,11 @@ os.environ["HAOP_SIZING"] = "off"  # and a new project the same settings
 if "HAOP_TEST_STATE" not in os.environ:  # private folders must not pile up in the developer's home
     os.environ["XDG_STATE_HOME"] = os.environ["HAOP_TEST_STATE"] = tempfile.mkdtemp(prefix="haop-state-")
     atexit.register(shutil.rmtree, os.environ["XDG_STATE_HOME"], ignore_errors=True)
+    os.environ["XDG_DATA_HOME"] = tempfile.mkdtemp(prefix="haop-data-")  # nor the default folders for backups
+    os.chmod(os.environ["XDG_DATA_HOME"], 0o755)  # noqa: PTH101, S103 - the servers' user must reach them
+    atexit.register(shutil.rmtree, os.environ["XDG_DATA_HOME"], ignore_errors=True)
+for address in ("NOTIFY_URLS", "HEARTBEAT_URL"):  # The developer's own must get no test.
+    os.environ.pop(address, None)
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
 MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")

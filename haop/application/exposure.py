@@ -64,6 +64,12 @@ def visible_folders(folder: Path, known: ComposeProject | None) -> list[VisibleF
     return [each for each in found if not _SYSTEM.is_relative_to(each.path)]
 
 
+def application_folders(root: Path, known: ComposeProject | None) -> list[Path]:
+    """Return haop's project folder `root`, the Compose folder, and all folders that the application sees."""
+    compose_folder = [Path(os.path.realpath(known.folder))] if known else []
+    return [root, *compose_folder, *(visible.path for visible in visible_folders(root.parent, known))]
+
+
 def showing(visible: Sequence[VisibleFolder], files: Iterable[Path]) -> VisibleFolder | None:
     """Return the first folder that shows one of the files. A mount of just that file is the owner's intention."""
     parents = [Path(os.path.realpath(file)).parent for file in files]

@@ -16,16 +16,19 @@ from haop.model.config.sections import IMAGE
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.sidecar_roles import ChoosesHost, HasStandbys, ReceivesWal, StoresConfiguration, WorksInGuard
 from haop.model.config.table import SpecError, Table
-from haop.model.service import Service, Volume
+from haop.model.service import HealthCheck, Service, Volume
 from haop.model.settings import ARCHIVE
 from haop.model.values import minutes_or_months
 
 FOLDER = re.compile(r"/[^\n\"'\\$:%]+")
 A_FOLDER = "the absolute path of a folder, without quotes and without \\ $ : %"
-DOCKER_DATA = Path("/var/lib/docker")  # its default; with another one, haop does not notice a shared disk
+TURN_ON_BACKUPS = 'set enabled = true and repository = "FOLDER" under [backup]'
+SYSTEM_REPOSITORIES = Path("/var/lib/haop-backups")  # has the default folders of root, and those on several hosts
+OFFSITE_DELAY_MINUTES = 15  # for so long the store may lack a complete copy before that is a failure
 _HOST = re.compile(r"[a-z][a-z0-9-]*")
 _SECRETS = "/dev/shm/haop"  # noqa: S108 - the container's own memory; its script makes the folder
 _DAY = 24 * 3600.0
+_WEEKLY, _MONTHLY = 4, 3
 # To change the owner of the repository's folder, and to switch to the servers' user, to whom init passes signals.
 _CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "KILL", "SETGID", "SETUID")
 
@@ -52,7 +55,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts", "container")
     slots: ClassVar[tuple[str, ...]] = (ARCHIVE,)  # on every node
     logs_as_node: ClassVar[bool] = True
-    templates: ClassVar[tuple[str, ...]] = ("backup.sh",)
+    templates: ClassVar[tuple[str, ...]] = ("backup.sh", "backup_health.sh")
 
     repository: str  # a folder of this machine, best on another disk
     host: str | None = None  # the host that has that folder
@@ -61,13 +64,13 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
     full_seconds: float = 7 * _DAY
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
-    keep_weekly: int = 0  # backups beyond `keep_seconds`
-    keep_monthly: int = 0
+    keep_weekly: int = _WEEKLY  # backups beyond `keep_seconds`
+    keep_monthly: int = _MONTHLY
     minimum: int = 2
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
     accept_same_disk: bool = False  # the repository may share the database's disk
-    files: bool = False  # of the application: see `haop.backup.files`
+    files: bool | None = None  # of the application: see `haop.backup.files`; None: see `haop.backup.defaults`
     files_seconds: float = 3600.0
     exclude: tuple[str, ...] = ()  # mounts, or paths in them
     port: int = 0  # the service does not listen
@@ -75,11 +78,12 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """Parse `[backup]` of `haop.toml`; None unless the table is `given`. Raises `SpecError` if it is invalid."""
-        if not given:
+        """Parse `[backup]` of `haop.toml`; None unless `given` and enabled. Raises `SpecError` if it is invalid."""
+        if not (given and table.flag("enabled", default=True)):
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
+        files = table.flag("files", default=True)
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
@@ -88,13 +92,13 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
             full_seconds=table.duration("full_every", 7 * _DAY),
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
-            keep_weekly=table.integer("keep_weekly", at_least=0, default=0),
-            keep_monthly=table.integer("keep_monthly", at_least=0, default=0),
+            keep_weekly=table.integer("keep_weekly", at_least=0, default=_WEEKLY),
+            keep_monthly=table.integer("keep_monthly", at_least=0, default=_MONTHLY),
             minimum=table.integer("minimum", at_least=1, default=2),
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
             accept_same_disk=table.flag("accept_same_disk", default=False),
-            files=table.flag("files", default=False),
+            files=files if "files" in table.values else None,
             files_seconds=table.duration("files_every", 3600.0),
             exclude=tuple(each.rstrip("/") for each in table.texts("exclude")),
         )
@@ -162,6 +166,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
             for key, user in users.items()
         ]
         secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": context.authority} if context.authority else {})}
+        has_store = Offsite.name in context.sidecars and not isinstance(self, SecondArchive)
         return Service(
             name=self.name,
             image=context.image,
@@ -188,7 +193,18 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
                 **({"HAOP_SLOT": self.slots[0]} if self.slots != Archive.slots else {}),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
-            volume=Volume(target=self.repository, source=self.repository),
+            volume=Volume(
+                target=self.repository,
+                source=self.repository,
+                is_created=Path(self.repository).parent == SYSTEM_REPOSITORIES,
+            ),
+            health=HealthCheck(
+                script="backup_health.sh",
+                arguments=(str(OFFSITE_DELAY_MINUTES),) if has_store else (),
+                interval="60s",
+                timeout="30s",
+                retries=2,
+            ),
             has_cluster_folder=True,
             on_host_network=not context.manages_nodes,  # in the user's network it would hinder `docker compose down`
             capabilities=_CAPABILITIES,
@@ -235,8 +251,8 @@ class Offsite(StoresConfiguration, WorksInGuard):
     endpoint: str = ""  # "": Amazon S3
     region: str = ""
     limit: str = "0"  # bytes per second, as rclone writes them; 0: none
-    include_configuration: bool = False
-    drill_seconds: float | None = None  # between two scheduled drills; 0: never; None: the owner has not chosen
+    include_configuration: bool = True
+    drill_seconds: float | None = None  # between two scheduled drills; 0: never; None: see `haop.backup.defaults`
     port: int = 0
     image: str | None = _IMAGE
 
@@ -264,7 +280,7 @@ class Offsite(StoresConfiguration, WorksInGuard):
             endpoint=table.matching("endpoint", _URL, "an address that begins with https:// or http://") or "",
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
-            include_configuration=table.flag("include_configuration", default=False),
+            include_configuration=table.flag("include_configuration", default=True),
             drill_seconds=drill_seconds if is_drill_chosen else None,
             image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
@@ -311,7 +327,7 @@ class Offsite(StoresConfiguration, WorksInGuard):
         """
         if not isinstance(archive := context.sidecars.get(Archive.name), Archive):
             raise BadConfiguration(
-                "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
+                "[offsite] in haop.toml copies the backups, and there are none", hint=TURN_ON_BACKUPS
             )
         secrets = {name: context.secrets.get(f"OFFSITE_{name.upper()}", "") for name in ("key_id", "key", "password")}
         if not secrets["key"]:

@@ -4,7 +4,6 @@ Each hook imports what it needs: `haop status` loads this module also for a clus
 """
 
 import logging
-import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -12,7 +11,8 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from haop.backup.config import DOCKER_DATA, Archive, Offsite, archives
+from haop.backup import defaults
+from haop.backup.config import OFFSITE_DELAY_MINUTES, Archive, Offsite, archives
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
 from haop.core.project import planned_work
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
 _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has a time each day
-_MAX_OFFSITE_DELAY = timedelta(minutes=15)
+_MAX_OFFSITE_DELAY = timedelta(minutes=OFFSITE_DELAY_MINUTES)
 _CATCHING_UP = timedelta(hours=6)  # for the first backup and its upload, on a machine that takes the writes again
 _FIRST_LOOK = timedelta(minutes=15)  # there, for the offsite service to find that it lacks the other machine's WAL
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
@@ -51,7 +51,12 @@ class BackupFeature(Feature):
     runs_scripts = True
 
     def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
-        """Take a changed password of the offsite store from `.env`, if it opens the store."""
+        """Keep the defaults that run, and take a changed password of the offsite store if it opens the store."""
+        if Archive.name not in cluster.project.spec.sidecars:
+            return cluster
+        from haop.backup import default_keys  # noqa: PLC0415 - see above
+
+        cluster = default_keys.with_running_values(cluster)
         if Offsite.name not in cluster.project.spec.sidecars:
             return cluster
         from haop.backup.store import hooks  # noqa: PLC0415 - see above
@@ -183,10 +188,11 @@ class BackupFeature(Feature):
                 message="after a lost machine the offsite store gives the data, but not haop.toml, .env and the "
                 "certificates",
                 hint=Hint(
-                    "to store them too, encrypted, set include_configuration = true under [offsite], and run haop up",
+                    "to store them too, encrypted, remove include_configuration under [offsite], and run haop up",
                     "up",
                 ),
             )
+        yield from defaults.findings(spec)
         for name, archive in found.items():
             if cluster.runtime.state(name).state is State.RUNNING:
                 yield from (
@@ -305,9 +311,15 @@ def _renew_passwords(cluster: Cluster, name: str) -> None:
 
 def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     """Return whether the repository is on the same device as a node's data."""
+    from haop.backup import disk  # noqa: PLC0415 - see above
+
     spec, runtime = cluster.project.spec, cluster.runtime
+    if not spec.deployment.in_containers:
+        return disk.is_same(Path(repository), cluster.project.dot_haop)
     if not spec.hosts:
-        return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.dot_haop)
+        first = spec.nodes[0].name
+        container = runtime.containers(first).inspect(first)
+        return container is not None and disk.is_same(Path(repository), disk.data_path(container))
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(service)]
     with suppress(HaopError):  # a stopped container has its own finding
         wanted = {service: repository, **dict.fromkeys(here[:1], image_layout(spec.postgres).mount)}
@@ -451,11 +463,3 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
             message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as lineage {lineage}",
             hint="remove [offsite] from the one that is not production; see both: haop backup list --offsite",
         )
-
-
-def _same_device(repository: str, data: Path) -> bool:
-    """Return whether two folders are on the same device; False if one cannot be inspected."""
-    try:
-        return os.stat(repository).st_dev == data.stat().st_dev  # noqa: PTH116 - a string from haop.toml
-    except OSError:
-        return False

@@ -2,16 +2,15 @@
 
 import os
 import shlex
-import shutil
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from haop.backup import space
-from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive, archives
+from haop.backup import disk, space
+from haop.backup.config import A_FOLDER, FOLDER, Archive, archives
 from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING, may_precede_identifier
 from haop.core.cluster import Cluster
-from haop.core.operations.init import NEW_BACKUP_KEYS
+from haop.core.operations.init import Protection
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
@@ -145,23 +144,11 @@ def _require_creatable(folder: Path) -> None:
         raise Refused(f"--backup: you cannot create a folder in {existing}", hint=hint)
 
 
-def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
-    """Return whether a folder is on the disk of Docker's volumes, or without Docker on that of the project."""
-
-    def device(path: Path) -> int:
-        return next(each.stat().st_dev for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110
-
-    return device(folder) == device(DOCKER_DATA if DOCKER_DATA.is_dir() else project)
-
-
-def estimate_new(repository: str, database_bytes: int, *, has_store: bool) -> space.Estimate:
+def estimate_new(protection: Protection, database_bytes: int, *, has_store: bool) -> space.Estimate:
     """Estimate the space that a new project's backups take, beside what is free for their folder."""
-    archive = Archive(repository=repository, **NEW_BACKUP_KEYS)
-    found = space.estimate(archive, database_bytes, has_store=has_store)
-    for path in (Path(repository), *Path(repository).parents):
-        with suppress(OSError):  # the folder may not exist yet
-            return replace(found, free_bytes=shutil.disk_usage(path).free)
-    return found
+    archive = space.archive_with(str(protection.backup), protection.keys)
+    estimate = space.estimate(archive, database_bytes, has_store=has_store)
+    return replace(estimate, free_bytes=disk.free_and_total(Path(archive.repository))[0])
 
 
 def check_on_host(cluster: Cluster) -> None:

@@ -9,7 +9,7 @@ from typing import Self
 
 from haop.backup import repository
 from haop.backup.choice import Scan
-from haop.backup.config import Archive, Offsite, archives
+from haop.backup.config import TURN_ON_BACKUPS, Archive, Offsite, archives
 from haop.backup.repository import Lineage, Repository
 from haop.backup.store_hint import store_hint
 from haop.core.cluster import Cluster
@@ -59,7 +59,7 @@ class BackupService:
             Refused: backups are not configured, or no service is running.
         """
         if not (found := archives(cluster.project.spec.sidecars)):
-            hint = Hint('add to haop.toml: [backup] with repository = "/mnt/backups/shop"; then: haop up', "up")
+            hint = Hint(f"in haop.toml, {TURN_ON_BACKUPS}; then: haop up", "up")
             raise Refused("this cluster has no backups", hint=hint)
         names = [*found]
         if running or len(names) > 1:

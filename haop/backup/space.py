@@ -1,13 +1,20 @@
 """Estimates the space that the backups take, from the database's size and the schedule. Pure."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from math import ceil
 
 from haop.backup.config import Archive
+from haop.errors import Refused
+from haop.model.config.table import Table
 from haop.model.text import size
 
 MONTH, YEAR = 30, 365  # days
 MORE_SPACE = "choose a larger disk, or lower keep, keep_weekly or keep_monthly under [backup] afterwards"
+_SHORTER_RETENTIONS = (
+    {"keep": "14d", "keep_weekly": 2, "keep_monthly": 0},
+    {"keep": "7d", "keep_weekly": 0, "keep_monthly": 0},
+)
 _DAY = 24 * 3600
 _COMPRESSED = 0.4  # a full backup, as a share of the database's size
 _DAILY_WAL = 0.04  # as a share of a full backup
@@ -82,3 +89,29 @@ def estimate(archive: Archive, database_bytes: int, *, has_store: bool) -> Estim
     """Estimate the space for a database of that size."""
     month, year = (kept(archive, days).stored_bytes(database_bytes * _COMPRESSED) for days in (MONTH, YEAR))
     return Estimate(database_bytes=database_bytes, month_bytes=month, year_bytes=year, has_store=has_store)
+
+
+def archive_with(repository: str, keys: Mapping[str, object]) -> Archive:
+    """Return the table `[backup]` of a new project with these further keys."""
+    archive = Archive.from_table(Table(Archive.name, {"repository": "/backups", **keys}), given=True)
+    assert archive
+    return replace(archive, repository=repository)
+
+
+def fitting_retention(database_bytes: int, file_bytes: int, free: int, total: int) -> Mapping[str, object]:
+    """Return the keys of `[backup]` with which a year of backups leaves a fifth of the database's disk free.
+
+    The result is empty if the defaults do so. `file_bytes` is the size of the snapshots that go to the same disk.
+
+    Raises:
+        Refused: not even a week of backups fits.
+    """
+    for keys in ({}, *_SHORTER_RETENTIONS):
+        needed = file_bytes + estimate(archive_with("", keys), database_bytes, has_store=False).year_bytes
+        if free - needed >= total / 5:
+            return keys
+    raise Refused(
+        f"the backups would leave less than a fifth of the database's disk free: {size(free)} of {size(total)} are "
+        f"free, and a week of backups needs about {size(needed)}",
+        hint=f"name a folder on another disk with --backup, or free {size(round(total / 5) + needed - free)}",
+    )

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 import typer
@@ -97,6 +98,19 @@ def prompt(question: str, default: str | None) -> str:
 
     typed = command_lock.ask(lambda: typer.prompt(question, default=default, show_default=bool(default), err=True))
     return str(typed).strip()
+
+
+def ask_optional(question: str, *, is_secret: bool = False) -> str:
+    """Ask a question that Enter declines, and return the text that the operator types. No lock is held meanwhile."""
+    from haop.core.cluster import command_lock
+
+    ask = partial(typer.prompt, question, default="", show_default=False, hide_input=is_secret, err=True)
+    return str(command_lock.ask(ask)).strip()
+
+
+def is_on_terminal() -> bool:
+    """Return whether an operator sees the questions, and can answer them."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def _yes(question: str, *, default: bool = False) -> bool:

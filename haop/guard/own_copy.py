@@ -30,7 +30,7 @@ from haop.system.tolerance import tolerated
 _ORIGIN = "haop-origin.json"  # It is written last, so only a complete copy has it.
 _LOCK = "lock"
 _PYTHON = "bin/python"
-_EXTRAS = ("psycopg-binary", "apprise")
+_EXTRAS = ("psycopg-binary",)
 _FREE_BYTES = 2**28  # A copy takes about 80 MB, and must leave room for the servers on that disk.
 # Libraries with machine code may not work in another folder, or on a file system that is mounted with `noexec`.
 _TRIAL = "import haop.cli.guard_watch, haop.guard.loop, cryptography.x509, yaml"

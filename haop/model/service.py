@@ -34,6 +34,7 @@ class Volume:
 
     target: str
     source: str | None = None  # the name of a volume, or a folder of this machine
+    is_created: bool = False  # Over hosts, Docker creates that folder if it is missing.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

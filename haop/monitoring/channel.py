@@ -12,7 +12,7 @@ from haop.guard import process
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.monitoring import delivery, messages, stored
-from haop.monitoring.config import addresses_digest, sends_from_container, service_name
+from haop.monitoring.config import addresses_digest, service_name
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import DRILL_ACTION
 from haop.system.clock import SYSTEM_CLOCK
@@ -34,14 +34,13 @@ def require_configured(cluster: Cluster) -> None:
     """Refuse a cluster that sends no notifications.
 
     Raises:
-        BadConfiguration: `.env` has no address, or the guard would need Apprise.
+        BadConfiguration: `.env` has no address.
         Refused: `haop.toml` has neither table.
     """
-    urls, spec = delivery.addresses(cluster.secrets.values), cluster.project.spec
+    delivery.addresses(cluster.secrets.values)
+    spec = cluster.project.spec
     if not (spec.notify or service_name(spec)):
         raise Refused("this cluster sends no notifications", hint=Hint("add [notify] to haop.toml, then haop up", "up"))
-    if not sends_from_container(spec):
-        delivery.recipients(urls)
 
 
 def obstacle(cluster: Cluster) -> str | None:
@@ -96,11 +95,7 @@ def send_test(cluster: Cluster) -> Mapping[str, bool]:
 
 
 def send_test_directly(cluster: Cluster) -> Mapping[str, bool]:
-    """Send from this process. That tests the addresses, not the way of an alert.
-
-    Raises:
-        BadConfiguration: Apprise is missing.
-    """
+    """Send from this process. That tests the addresses, not the way of an alert."""
     event = Event(
         at=SYSTEM_CLOCK.now(), actor=actor(), action=messages.TEST_ACTION, outcome="done", detail=_test_detail()
     )

@@ -21,7 +21,6 @@ from haop.model.service import Service, Volume
 PORT = 9090
 # Offsets from Prometheus' port, on the loopback interface: haop's metrics, and the first postgres_exporter.
 METRICS_OFFSET, EXPORTER_OFFSET = 3, 4
-INSTALL_APPRISE = "pipx inject haop apprise (without pipx: pip install apprise)"
 USER = "9090"  # that of compose/monitoring/Dockerfile
 # What `haop status` needs of `.env` and `.haop/tls`. The container gets no other password, nor the authority's key.
 _KEYS = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER", "POSTGRES_PASSWORD", "DATABASE_PASSWORD")
@@ -136,11 +135,6 @@ SIDECARS = (Monitoring, Notify)
 def service_name(spec: ClusterSpec) -> str | None:
     """The container that sends the notifications; None if there is none."""
     return next(iter(notifiers(spec)), None)
-
-
-def sends_from_container(spec: ClusterSpec) -> bool:
-    """Whether the messages come from haop's image, which has Apprise: from a notifier, or from the guard."""
-    return bool(service_name(spec)) or spec.guard_is_service
 
 
 def notifiers(spec: ClusterSpec) -> list[str]:

@@ -15,7 +15,6 @@ from requests.auth import HTTPBasicAuth
 
 from haop.errors import BadConfiguration, CommandFailed
 from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
-from haop.monitoring.config import INSTALL_APPRISE
 from haop.monitoring.messages import Message
 from haop.system import programs
 from haop.system.clock import scaled
@@ -89,11 +88,7 @@ def addresses(values: Mapping[str, str]) -> Sequence[str]:
 
 
 def recipients(urls: Sequence[str]) -> list[Recipient]:
-    """Return the recipients of all addresses.
-
-    Raises:
-        BadConfiguration: Apprise is missing.
-    """
+    """Return the recipients of all addresses."""
     return [each for number, url in enumerate(dict.fromkeys(urls), start=1) for each in _recipients(number, url)]
 
 
@@ -102,7 +97,7 @@ def _recipients(number: int, url: str) -> list[Recipient]:
     if url.startswith(PROGRAM):
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
     service = _service(url)  # first: Apprise knows the https addresses of Slack and others, which need their format
-    if not service and _is_webhook(url):
+    if not service and is_webhook(url):
         return [Recipient(name=f"{scheme} (address {number})", url=url, is_webhook=True)]
     if not service:
         return [Recipient(name=f"address {number}, which Apprise cannot read", url=url, is_readable=False)]
@@ -128,7 +123,8 @@ def _separate_targets(url: str, service: Any) -> dict[tuple[str, int], str]:
     return {}
 
 
-def _is_webhook(url: str) -> bool:
+def is_webhook(url: str) -> bool:
+    """Return whether the text is a whole URL of HTTP."""
     try:
         parts = urlsplit(url)
         return parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
@@ -160,10 +156,8 @@ def _service(url: str, target: str | None = None) -> Any:
 
 
 def _apprise() -> Any:
-    try:
-        import apprise  # noqa: PLC0415 - an extra, and takes 300 ms
-    except ImportError as error:
-        raise BadConfiguration("Apprise is not installed", hint=INSTALL_APPRISE) from error
+    import apprise  # noqa: PLC0415 - it takes 300 ms
+
     logging.getLogger("apprise").setLevel(logging.CRITICAL + 1)  # its messages quote tokens
     return apprise
 
@@ -174,8 +168,15 @@ def send_heartbeats(url: str | None, can_alert: Callable[[], bool]) -> None:
         if not can_alert():
             time.sleep(1)
             continue
-        try:
-            requests.get(url, timeout=_SECONDS).raise_for_status()
-        except (requests.RequestException, ValueError) as error:  # its text may contain the URL, a secret
-            _LOG.warning("the heartbeat was not received: %s", type(error).__name__)
+        if problem := send_heartbeat(url):
+            _LOG.warning("the heartbeat was not received: %s", problem)
         time.sleep(scaled(_HEARTBEAT_SECONDS))
+
+
+def send_heartbeat(url: str) -> str | None:
+    """Request the URL once, and return the kind of any failure."""
+    try:
+        requests.get(url, timeout=_SECONDS).raise_for_status()
+    except (requests.RequestException, ValueError) as error:  # its text may contain the URL, a secret
+        return type(error).__name__
+    return None

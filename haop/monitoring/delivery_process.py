@@ -31,11 +31,7 @@ class _ChildRecipient(Recipient):
 
 
 def recipients(urls: Sequence[str]) -> list[Recipient]:
-    """Return the recipients of all addresses, without loading Apprise into this process.
-
-    Raises:
-        BadConfiguration: Apprise is missing.
-    """
+    """Return the recipients of all addresses, without loading Apprise into this process."""
     with suppress(CommandFailed):
         found = _ask_child({"urls": urls})
         return [_ChildRecipient(**{**each, "part": each["part"] and tuple(each["part"])}) for each in found]

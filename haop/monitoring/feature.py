@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +12,12 @@ from haop.core.cluster.feature import Feature
 from haop.core.state.records.runtimes import METRICS_FOLDER
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import EXPORTER, derived_password
-from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
+from haop.model.config.sections import EXAMPLES, NOTIFY_URLS
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
-from haop.monitoring.config import INSTALL_APPRISE, Monitoring, Notify, sends_from_container, service_name
+from haop.monitoring.config import Monitoring, Notify, service_name
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -90,11 +89,8 @@ def _shared_folder(cluster: Cluster) -> Path:
 def obstacle(cluster: Cluster) -> tuple[str, str] | None:
     """Why the notifier that haop.toml asks for cannot even begin, and what to do."""
     spec, urls = cluster.project.spec, cluster.secrets.values.get(NOTIFY_URLS, "").split()
-    needs_apprise = spec.notify and not sends_from_container(spec) and not all(url.startswith(PROGRAM) for url in urls)
     if (spec.notify or service_name(spec)) and not urls:
         return f"no notification address: set {NOTIFY_URLS} in .env", EXAMPLES
-    if needs_apprise and not find_spec("apprise"):
-        return "no notification is sent: Apprise is not installed", INSTALL_APPRISE
     return None
 
 

@@ -27,7 +27,7 @@ def send_unless_restarted(cluster: Cluster) -> None:
     There is one attempt, and no queue: this process is the last that could send anything.
 
     Raises:
-        BadConfiguration: there is no address, or Apprise is missing.
+        BadConfiguration: there is no address.
     """
     project, spec = cluster.project, cluster.project.spec
     is_unit = "INVOCATION_ID" in os.environ  # systemd sets it, and also stops the guard for `haop guard uninstall`

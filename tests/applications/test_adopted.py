@@ -55,7 +55,9 @@ def test_adopted_application_keeps_writes_through_kill_hang_and_switchover(appli
 
 def adopt(stack):
     """Pass free ports: parallel tests would choose the same default ports."""
-    document = json.loads(haop(stack, "adopt", "db", "--yes", "--json", "--first-port", str(support.free_ports(5))))
+    document = json.loads(
+        haop(stack, "adopt", "db", "--yes", "--json", "--no-backup", "--first-port", str(support.free_ports(5)))
+    )
     return loaded(stack / document["folder"])
 
 

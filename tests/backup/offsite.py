@@ -49,6 +49,7 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
         config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
         config.write_text(
             f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{next(_COUNT)}"\nendpoint = "{store.url}"\n'
+            'drill_every = "0s"\n'
         )
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
         store.fault, store.clock_ahead, store.denies_delete = None, timedelta(), False

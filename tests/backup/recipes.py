@@ -19,8 +19,8 @@ PAGES = ("backups.md", "offsite.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 # These need a bucket, a move or an upgrade. Each has the test that is named here.
 ELSEWHERE = {
-    "haop protect db --backup /mnt/backups/shop --offsite s3://shop-backups/shop": (
-        "test_store_goes_from_protect_to_adopt_and_back"
+    "haop protect db --offsite s3://shop-backups/shop": (
+        "test_rows_and_uploads_return_and_the_owner_hears_of_failures"
     ),
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
     f'haop copy ../rehearsal --offsite --to-time "{TIME}"': (

@@ -25,7 +25,7 @@ def copying(runtime, haop, store, prefix):  # noqa: F811
         write(made, 1, 10)
         take_backup(made)
         config, env = made.project.root / "haop.toml", made.project.root / ".env"
-        table = f'[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\n'
+        table = f'[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\ndrill_every = "0s"\n'
         config.write_text(f"{config.read_text()}\n{table}")
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret\n")
         cluster = Cluster.of(load_folder(made.project.root))

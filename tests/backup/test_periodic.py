@@ -3,21 +3,23 @@
 import pytest
 
 from haop.cli.output import backup as output
-from haop.core.project import load_folder
+from tests import support
 from tests.backup.dated_backups import Calendar, backup_id, days_from
+from tests.backup.support import with_repository
 
 pytestmark = pytest.mark.quick
 
 
-def test_only_a_new_project_has_weekly_and_monthly_backups(folder, haop):
+def test_weekly_and_monthly_backups_stay_unless_the_owner_declines(folder):
     calendar = Calendar(folder, "")
     assert not {"HAOP_KEEP_WEEKLY", "HAOP_KEEP_MONTHLY"} & {*calendar.environment}
     calendar.add("2024-01-01", "2024-02-01", "2024-03-01")
     assert calendar.prune() == ["2024-02-01", "2024-03-01"]
     assert not (calendar.home / "periodic").exists()
-    assert haop("init", "new", "--runtime", "local", "--backup", str(folder / "more")).code == 0
-    archive = load_folder(folder / "new").spec.sidecars["backup"]
-    assert (archive.keep_weekly, archive.keep_monthly) == (4, 3)
+    environment = (
+        with_repository(support.make_project(folder / "new"), folder / "more").services()["backup"].environment
+    )
+    assert (environment["HAOP_KEEP_WEEKLY"], environment["HAOP_KEEP_MONTHLY"]) == ("4", "3")
 
 
 def test_the_first_full_backup_of_a_period_stays_until_its_turn_ends(folder):

@@ -179,7 +179,7 @@ def test_restore_after_loss_of_all_nodes(runtime: str, haop: Haop) -> None:
 
 @pytest.mark.quick
 def test_backup_without_repository_explains_the_setup(haop: Haop) -> None:
-    assert haop("init", "plain", "--runtime", "local").code == 0
+    assert haop("init", "plain", "--runtime", "local", "--no-backup").code == 0
     done = haop("-C", "plain", "backup")
     assert done.code == 2
     assert "this cluster has no backups" in done.err

@@ -33,7 +33,7 @@ def test_manual_has_the_estimate_for_ten_gigabytes(days):
 
 @pytest.mark.parametrize(("free", "period"), [(30, "a month"), (60, "a year"), (70, None)])
 def test_warning_counts_the_copy_of_a_restore_test(folder, free, period):
-    found = replace(estimate_new(str(folder), 10 * GB, has_store=False), free_bytes=free * GB)
+    found = replace(estimate_new(Protection(str(folder)), 10 * GB, has_store=False), free_bytes=free * GB)
     assert (f"after {period}," in found.shortage) if period else (found.shortage is None)
 
 

@@ -31,7 +31,7 @@ def test_refusal_leaves_no_project_and_no_object(haop, init, store, folder, monk
     assert_refused(init("shop", f"s3://{BUCKET}/photos"), "has other files", "haop restore machine")
     assert_refused(init("shop", "s3://missing/shop"), "bucket exists")
     assert_refused(init("shop", runtime="compose"), "the container itself")
-    assert_refused(haop("init", "shop", "--offsite", URL), "--backup /mnt")
+    assert_refused(haop("init", "shop", "--no-backup", "--offsite", URL), "exclude each other")
     assert_refused(haop("init", "shop", "--backup", URL), "--offsite URL")
     monkeypatch.setenv("OFFSITE_KEY", "wrong")
     assert_refused(init("shop"), "OFFSITE_KEY")
@@ -55,12 +55,14 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
         monkeypatch.setenv("OFFSITE_PASSWORD", "wrong")
         assert_refused(init("other"), "another OFFSITE_PASSWORD")
 
-        config = (root / "haop.toml").read_text().replace("include_configuration = true", "")
+        config = (
+            (root / "haop.toml").read_text().replace("# include_configuration = true", "include_configuration = false")
+        )
         (root / "haop.toml").write_text(config.replace(URL, f"{URL}2"))
         haop("-C", "shop", "up", "--yes")
         assert "new recovery file" in caplog.text
         found = {each["code"]: each for each in json.loads(haop("-C", "shop", "status", "--json").out)["findings"]}
-        assert "include_configuration = true" in found["offsite-data-only"]["hint"]
+        assert "remove include_configuration" in found["offsite-data-only"]["hint"]
         assert recovery_file.read(file) == kept | {"OFFSITE_STORE": f"{URL}2"}
         assert [*map(recovery_file.read, root.glob(".haop/former-stores/*"))] == [kept]
 
@@ -93,7 +95,7 @@ def test_recovery_file_has_the_private_key_that_a_path_names(init, server, folde
 def test_store_goes_from_protect_to_adopt_and_back(runtime, monkeypatch):
     with plain() as shop, Store(docker_bridge()).running() as store:
         export(monkeypatch, endpoint=store.url, key_id=KEY_ID, key=KEY)
-        command = ("protect", "db", "--backup", str(shop.repository), "--offsite", URL)
+        command = ("protect", "db", "--backup", str(shop.repository), "--no-backup-files", "--offsite", URL)
         assert "the passwords of .env" in shop.haop(*command, "--dry-run")
         assert [*store.bucket.object_versions.all()] == []
 

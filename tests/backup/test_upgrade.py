@@ -126,7 +126,7 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
 def with_store(cluster, run, store):  # noqa: F811
     config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
     prefix = cluster.project.root.parent.name
-    table = f'[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\ninclude_configuration = true\n'
+    table = f'[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\ndrill_every = "0s"\n'
     config.write_text(f"{config.read_text()}\n{table}")
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
     return run("up", "--yes")
@@ -141,7 +141,7 @@ def sync_all(cluster):
         pause=0.1,
         waiting_for="the former histories to be copied",
     )
-    assert backup_findings(cluster) == {"offsite-drill-unscheduled"}
+    assert backup_findings(cluster) == set()
 
 
 def lose_machine(cluster, run):

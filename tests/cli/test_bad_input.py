@@ -472,7 +472,7 @@ def test_hand_edited_stack_file_is_not_overwritten(refused: Refusals, shop: Path
 @pytest.mark.quick
 def test_down_with_volumes_needs_confirmation(haop: Haop, refused: Refusals, shop: Path) -> None:
     (data := shop / ".haop" / "local" / "db1").mkdir(parents=True)
-    refused("-C", "shop", "down", "--volumes", says=("Delete all data of cluster 'shop'?", "not a terminal", "--yes"))
+    refused("-C", "shop", "down", "--volumes", says=("Delete all data of cluster 'shop'", "not a terminal", "--yes"))
     assert data.exists()
     assert haop("-C", "shop", "down", "--volumes", "--yes").code == 0
     assert not data.exists()

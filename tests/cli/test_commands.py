@@ -51,7 +51,7 @@ SPEC_KEYS = {
 PAGES = {"read_page", "write_page", "health_page"}
 OFFSITE = {"host_key", "store", "endpoint", "region", "limit", "include_configuration", "drill_every"}
 BACKUP = {"accept_same_disk", "repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
-BACKUP |= {"keep_weekly", "keep_monthly", "files", "files_every", "exclude"}
+BACKUP |= {"keep_weekly", "keep_monthly", "files", "files_every", "exclude", "enabled"}
 RUNTIME_KEYS = {
     "local": {
         "local": {"user", "bindir", "log_size", "log_files"},
@@ -102,7 +102,7 @@ def shop(folder: Path) -> Iterator[Cluster]:
 
 
 def init_project(haop: Haop, name: str, *options: str, runtime: str = "local") -> support.CommandResult:
-    done = haop("init", name, "--runtime", runtime, "--first-port", str(support.free_ports(9)), *options)
+    done = haop("init", name, "--runtime", runtime, "--first-port", str(support.free_ports(9)), "--no-backup", *options)
     assert done.code == 0, done.err
     return done
 

@@ -43,9 +43,9 @@ def users():
         with ThreadPoolExecutor() as pool:  # no other test uses the second core
             protection = pool.submit(protect_shop, Root(host, "/srv/shop"))
             start_stack(wiki := Root(host, "/srv/wiki"))
-            wiki.haop("adopt", "db", "--yes")
+            wiki.haop("adopt", "db", "--yes", "--no-backup")
             protection.result()
-        root.haop("init", "local", "--runtime=local")
+        root.haop("init", "local", "--runtime=local", "--no-backup")
         root.haop("-C", "local", "up")
         yield root, anna
 

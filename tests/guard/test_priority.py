@@ -107,7 +107,7 @@ def test_no_failover_on_timeout_while_machine_is_overloaded(shop: Cluster, monke
 @pytest.mark.quick
 def test_guard_run_in_the_test_process_leaves_its_priority(haop: Haop, folder: Path) -> None:
     before = priority_of(os.getpid())
-    haop("init", "shop", "--runtime", "local")
+    haop("init", "shop", "--runtime", "local", "--no-backup")
     with process.hold_lock(load(folder / "shop")):
         assert "a guard is already running" in haop("-C", "shop", "guard", "run").err
     assert priority_of(os.getpid()) == before

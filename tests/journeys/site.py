@@ -84,7 +84,7 @@ def adopt(site, before=lambda _shell: None):
     client = site.start_application(shell)
     sql(shell, "INSERT INTO api_keys (user_id, token, description) VALUES (1, 'of-the-journey', 'journey')")
     before(shell)
-    shell.haop("adopt", "db", "--yes", "--backup", str(site.backups))
+    shell.haop("adopt", "db", "--yes", "--no-backup-files", "--backup", str(site.backups))
     config, env = shell.folder / OLD / "haop.toml", shell.folder / OLD / ".env"
     config.write_text(
         config.read_text().replace('durability = "async"', 'durability = "sync"').replace("# [notify]", "[notify]")

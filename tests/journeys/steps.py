@@ -9,13 +9,14 @@ PROTECTED = Expected(backups=True, alerts=True, status=0, findings=set())
 
 def adopt(journey: Journey) -> None:
     with journey.step("adoption", then=ADOPTED):
-        journey.machine.run(f"haop adopt db --yes --first-port {journey.first_port}")
+        journey.machine.run(f"haop adopt db --yes --no-backup --first-port {journey.first_port}")
 
 
 def turn_on_backups_and_alerts(journey: Journey) -> None:
     machine, config, env = journey.machine, f"{journey.cluster}/haop.toml", f"{journey.cluster}/.env"
     with journey.step("set-up of backups and alerts", then=PROTECTED):
-        machine.append(config, "[backup]", f'repository = "{journey.check.repository}"', "accept_same_disk = true")
+        keys = f'repository = "{journey.check.repository}"\naccept_same_disk = true\nfiles = false\n#'
+        machine.replace(config, "enabled = false", keys)
         machine.append(config, "[notify]")
         machine.append(env, f'NOTIFY_URLS="{journey.check.receiver.url}"')
         machine.run("haop up")

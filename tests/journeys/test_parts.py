@@ -174,7 +174,7 @@ def adopted(folder):
         )
         stack.docker("compose", "up", "--detach")
         stack.await_write()
-        shell.haop("adopt", "db", "--yes", "--backup", str(folder / "backups"))
+        shell.haop("adopt", "db", "--yes", "--no-backup-files", "--backup", str(folder / "backups"))
         config, env = shell.folder / CLUSTER / "haop.toml", shell.folder / CLUSTER / ".env"
         stack.home = directory.for_cluster(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1])
         try:

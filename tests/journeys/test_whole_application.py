@@ -112,7 +112,7 @@ def set_up(forge, command, store):
     shell, variables = forge.first, (f"{name}={value}" for name, value in store.variables.items())
     forge.start_application(shell)
     upload(forge, "Before haop")
-    options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url, "--backup-files")
+    options = ("--offsite", store.url, "--yes")
     print(shell.run(*variables, shell.python, "-m", "haop", command, "db", *options))
     return shell.file(f"{CLUSTER}/.haop/{RECOVERY_FILE}").read_text()
 

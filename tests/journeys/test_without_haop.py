@@ -100,7 +100,7 @@ class Owner(Shell):
 
 def start_with_compose_alone(owner, receiver):
     """Returns the files that are not rendered."""
-    owner.haop("init", "shop", "--postgres", "18")
+    owner.haop("init", "shop", "--postgres", "18", "--no-backup")
     project = owner.folder / "shop"
     config = re.sub(r"(?ms)(^\[redis\].*?enabled = )true", r"\1false", (project / "haop.toml").read_text())
     (project / "haop.toml").write_text(config.replace("# [notify]", "[notify]"))

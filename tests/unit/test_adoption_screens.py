@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from haop.application.adoption_record import Mount
+from haop.cli.commands.files_option import FilesSetup
 from haop.cli.output import adopt as results
 from haop.cli.output.cluster import connection_lines
 from haop.core.operations.init import Protection, write_project
@@ -48,6 +49,7 @@ def planning(monkeypatch, folder):
 
     def use(made):
         monkeypatch.setattr(lost_folder, "find_lost_folder", lambda *_: None)
+        monkeypatch.setattr(FilesSetup, "choose", lambda *_: None)
         monkeypatch.setattr(plan, "plan", lambda *_: (folder / NAME, made))
 
     return use

@@ -415,6 +415,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "core/operations/desired_configuration.py",
         "steps/follow/application/coverage.py",
         "backup/files/findings.py",
+        "backup/defaults.py",
         "backup/gaps.py",
         "backup/store/changes.py",
         "steps/file_sync/findings.py",

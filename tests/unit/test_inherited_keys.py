@@ -20,6 +20,7 @@ COMPOSE, LOCAL, HOSTS = "compose", "local", "hosts"
 MOVED = "moved to hosts"
 KEYS = [
     ("backup.accept_same_disk", True, MOVE),
+    ("backup.enabled", True, MOVE),
     ("backup.full_every", "2d", MOVE),
     ("backup.host", "b", NEITHER, HOSTS),
     ("backup.keep", "6mo", MOVE),
@@ -100,7 +101,7 @@ KEYS = [
     ("offsite.endpoint", "https://production.example.com", MOVE),
     ("offsite.host_key", ["ssh-ed25519 AAAAC3"], MOVE),
     ("offsite.image", "rclone/rclone:1.70", MOVE),
-    ("offsite.include_configuration", True, MOVE),
+    ("offsite.include_configuration", False, MOVE),
     ("offsite.drill_every", "7d", MOVE),
     ("offsite.limit", "1M", MOVE),
     ("offsite.region", "sa-east-1", MOVE),

@@ -10,7 +10,7 @@ from haop.model.config.reading import MAX_BYTES, MAX_DEPTH
 
 @pytest.fixture
 def shop(haop, folder):
-    assert haop("init", "shop", "--runtime", "local").code == 0
+    assert haop("init", "shop", "--runtime", "local", "--no-backup").code == 0
     return folder / "shop"
 
 
@@ -47,7 +47,7 @@ def test_long_comments_load(shop):
     assert load(shop).spec.name == "shop"
 
 
-@pytest.mark.parametrize(("table", "key"), [("[drills]", "every"), ("[backup]", "keep"), ("[[databases]]", "name")])
+@pytest.mark.parametrize(("table", "key"), [("[drills]", "every"), ("[offsite]", "limit"), ("[[databases]]", "name")])
 def test_key_that_was_uncommented_without_its_table_names_that_table(haop, shop, table, key):
     config = shop / "haop.toml"
     edited, count = re.subn(rf"(?m)^(# {re.escape(table)}.*\n(?:#.*\n)*?)# (?={key} =)", r"\1", config.read_text())

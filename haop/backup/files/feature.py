@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from haop.backup.config import archive_with_files
+from haop.backup import defaults
+from haop.backup.config import Archive, archive_with_files
 from haop.backup.files.records import REPLACEMENT, SELECTION, Selection, Status
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
@@ -21,7 +22,7 @@ from haop.core.project import Project, audit
 from haop.core.state.records import pairing
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.config.container import NODE
-from haop.model.finding import Finding
+from haop.model.finding import Finding, Severity
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.system.clock import scaled
@@ -42,14 +43,9 @@ _START_SECONDS = 30.0  # A deployment makes a snapshot due while the image may s
 class FileBackupFeature(Feature):
     def before_up(self, cluster: Cluster) -> None:
         """Refuse `files = true` where haop knows no application, or has no guard for the schedule."""
-        spec, hint = cluster.project.spec, "remove that key from haop.toml"
-        if not archive_with_files(spec.sidecars):
-            return
-        if not (spec.container.service if spec.container else spec.application.service):
-            problem = "haop knows only the files of a Compose project whose database it protects or has adopted"
-            raise Refused(f"backup.files: {problem}", hint=hint)
-        if spec.deployment.has_guard and not spec.guard.enabled:
-            raise Refused("backup.files: the guard takes the snapshots, and is off", hint=f"enable it, or {hint}")
+        spec = cluster.project.spec
+        if archive_with_files(spec.sidecars) and (obstacle := defaults.files_obstacle(spec)):
+            raise Refused(f"backup.files: {obstacle}", hint="change that, or remove that key from haop.toml")
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
         """End an interrupted restore, and record the mounts to back up. A failure becomes a finding."""
@@ -246,3 +242,15 @@ def _run_schedule(cluster: Cluster, until: threading.Event) -> None:
             continue
         if task := of_project.task(cluster.project, cluster.secrets.values):
             schedule.run_due_jobs(task, [ClusterBackups(cluster)])
+            _report_to_health_check(cluster, task)
+
+
+def _report_to_health_check(cluster: Cluster, task: Task) -> None:
+    """Keep the backup service's container unhealthy while the snapshots fail; see `backup_health.sh`."""
+    from haop.backup.files import findings
+
+    problems = findings.assess(task.status.read(), task.archive.files_seconds, time.time(), is_local=True)
+    if any(problem.severity is not Severity.INFO for problem in problems):
+        with suppress(HaopError):  # `haop status` reports a backup service that does not run.
+            mark = ("sh", "-c", 'touch "$HAOP_SECRETS/files_failed"')
+            cluster.runtime.containers(Archive.name).execute(Archive.name, *mark, user="postgres")

@@ -27,9 +27,13 @@ class FilesPlan:
     exclude: Sequence[str]
     sizes: Mapping[str, Size]  # of the folders and volumes, by name
 
+    @property
+    def bytes(self) -> int:
+        return sum(measured.bytes for measured in self.sizes.values())
+
     def lines(self) -> Iterator[str]:
         """Yield the lines of the plan."""
-        total = size(sum(each.bytes for each in self.sizes.values()))
+        total = size(self.bytes)
         yield f"files: back up the application's {total}; --exclude NAME leaves out a mount, or a path in one"
         yield from (f"  {one_line(each)}" for each in self._details())
 

@@ -12,13 +12,13 @@ from haop.backup.repository import Lineage
 from haop.backup.service import OffsiteStore, concise_errors
 from haop.backup.store import changes, evidence, recovery_file, verdict
 from haop.backup.store.access import PASSWORD
-from haop.backup.store.setup import DRILL_DAYS, StorePlan
+from haop.backup.store.setup import StorePlan, drill_edit
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration, render
 from haop.core.operations.apply import save_edits
 from haop.core.operations.sidecar_restart import restart_sidecars
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, ENV, Edit, env_file, loading, toml_text
+from haop.core.project import ENV, Edit, env_file, loading
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
@@ -33,8 +33,6 @@ from haop.system.waiting import wait_until
 _LOG = logging.getLogger(__name__)
 _CODES = frozenset({"offsite-password", "offsite-not-opened"})
 _FIRST_COPY_SECONDS = 150.0  # two rounds of the service, and the upload of a small backup
-_SCHEDULE = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"drill_every": f"{DRILL_DAYS}d"}))
-_CONSENT = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"include_configuration": True}))
 
 
 def with_working_password(cluster: Cluster, progress: Progress) -> Cluster:
@@ -101,10 +99,9 @@ def offsite_verdict(
 
 def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
     """Write the store into `haop.toml`, `.env` and the recovery file, and return the cluster that `up` must apply."""
-    consent = (_CONSENT,) if planned.includes_configuration else ()
-    edited = cluster.edited(*planned.access.edits, *consent)
+    edited = cluster.edited(*planned.access.edits)
     if isinstance(offsite := edited.project.spec.sidecars[Offsite.name], Offsite) and offsite.drill_seconds is None:
-        edited = edited.edited(_SCHEDULE)
+        edited = edited.edited(drill_edit(is_on=True))
     render.check(edited.project, edited.stack())
     recovery_file.update(edited.project)
     recovery_file.save_untested(cluster.project)  # `.env` may have the only password of the present store
@@ -153,4 +150,6 @@ def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
     """Return whether a lineage has the backup with this ID, and the configuration if the cluster uploads one."""
     if not any(each.id == backup for each in lineage.repository.backups):
         return False
-    return bool(store.cluster.project.spec.hosts or store.configuration(lineage))
+    spec = store.cluster.project.spec
+    uploads_configuration = not spec.hosts and Offsite.among(spec.sidecars)[Offsite.name].include_configuration
+    return not uploads_configuration or bool(store.configuration(lineage))

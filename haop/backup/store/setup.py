@@ -4,19 +4,21 @@ import secrets
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from haop.backup.config import Offsite
+from haop.backup.defaults import DRILL_DAYS
 from haop.backup.space import Estimate
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
-from haop.core.project import Project
+from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.system.progress import Progress
 
-_NEW_DATABASE_BYTES, DRILL_DAYS = 30 * 2**20, 30
+_NEW_DATABASE_BYTES = 30 * 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,15 +78,22 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         refuses_deletion = writes and _run(client, "probe") == "kept"
     offsite = owner.project.spec.sidecars.get(Offsite.name) if owner.project else None
     chosen = offsite.drill_seconds if isinstance(offsite, Offsite) else None
+    is_declined = isinstance(offsite, Offsite) and not offsite.include_configuration
     return StorePlan(
         drill_seconds=DRILL_DAYS * 86400 if chosen is None else chosen,
         database_bytes=owner.bytes(),
         access=client.access,
-        includes_configuration=not owner.is_over_hosts,
+        includes_configuration=not (owner.is_over_hosts or is_declined),
         is_password_new=not access.password,
         refuses_deletion=refuses_deletion,
         replaces=None if is_present else present.get(STORE),
     )
+
+
+def drill_edit(*, is_on: bool) -> Edit:
+    """Return the edit that schedules the offsite drill, or declines it."""
+    values = {"drill_every": f"{DRILL_DAYS}d" if is_on else "0s"}
+    return Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values=values))
 
 
 def _run(client: StoreClient, command: str) -> str:

@@ -74,6 +74,7 @@ def _obstacles(evidence: Evidence, now: datetime) -> Iterator[Obstacle]:
     yield from _of_database(evidence.report, now)
     if evidence.is_recovery_file_outdated:  # the store did not answer the `haop up` that applied the edit
         yield "the recovery file lacks the store's present address or secrets", Hint("haop up", "up")
+    yield from (_of(finding) for finding in evidence.findings if finding.code == "backup-undecided")
     if evidence.has_files:
         yield from obstacles_of_files(evidence.findings, evidence.files_at)
     yield from (_of(each) for each in evidence.findings if each.code == _DRILL_FAILED)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
+from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, NoBackupOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
@@ -24,7 +24,6 @@ from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
     from haop.application.adoption_record import AdoptionRecord
-    from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.steps.adoption.facts import AdoptionPlan
     from haop.steps.adoption.late_options import LateOptions
@@ -74,6 +73,7 @@ def adopt(
         str | None, typer.Option(help="For 14 and older: the cluster's image; default: the official one.")
     ] = None,
     backup: BackupOption = None,
+    no_backup: NoBackupOption = False,
     offsite: OffsiteOption = None,
     backup_files: FilesOption = None,
     exclude: ExcludeOption = None,
@@ -101,11 +101,10 @@ def adopt(
     The volume becomes that of db1: no data are copied or deleted. Shows the plan and asks first. Before anything stops,
     it tries a throwaway node; if the application's role cannot connect after the switch, it undoes the adoption. If it
     is interrupted, run the same command again to continue. If the container cannot be adopted, haop lists every reason
-    and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
-    alerts, and whether the nodes shall stop with your stack.
+    and exits with code 2.
 
-    After haop protect, the cluster keeps that folder, its backups and its alerts. --offsite and --backup-files work as
-    for haop protect, also on a stack that is adopted already.
+    The cluster gets backups of the database and of the application's files, --offsite and alerts as with haop protect,
+    also on a stack that is adopted already. After haop protect, it keeps that folder, its backups and its alerts.
 
     Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
     override to a file that is read. For an adopted service, the command restores haop's override and folder.
@@ -118,7 +117,7 @@ def adopt(
     Examples:
       haop adopt db --dry-run
       haop adopt db --backup /mnt/backups/shop
-      haop adopt db --backup /mnt/backups/shop --offsite s3://backups/shop --backup-files
+      haop adopt db --backup /mnt/backups/shop --offsite s3://backups/shop
       haop adopt db -f compose.yaml -f production.yaml
       haop adopt db --nodes 3
       haop adopt db --postgres 17
@@ -132,7 +131,7 @@ def adopt(
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, offsite, stop_with_stack)
         _require_single_action(
             chosen,
-            has_settings=bool(file or exclude)
+            has_settings=bool(file or exclude or no_backup)
             or nodes not in {None, _NODES}
             or any(each is not None for each in (*settings, backup_files)),
         )
@@ -186,10 +185,10 @@ def adopt(
         return
     if isinstance(plan, AdoptionRecord):
         _warn_of_late_options(late, root, plan)
-    elif not plan.was_protected:
-        protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
-        plan = planning.with_protection(plan, protection, has_store=offsite is not None)
-    _plan_protection(store, root, plan)
+    if isinstance(plan, AdoptionRecord) or plan.was_protected:
+        _plan_for_project(store, root, plan, no_backup=no_backup)
+    else:
+        plan = _with_new_protection(store, root, plan, backup, no_backup=no_backup)
     named_alone, haop = None if directory else container, request.command_prefix(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(with_plan(results.planned(plan, named_alone, haop), store.plan), as_json)
@@ -197,7 +196,7 @@ def adopt(
         show(with_plan(results.short_plan(plan, named_alone, haop, request.short_path(root)), store.plan), as_json)
     if not dry_run:
         _run(root, plan, passwords, store, Terminal(yes))
-    _show_result(results.adopted(root, plan, done=is_done or not dry_run), store, as_json=as_json)
+    _show_result(root, results.adopted(root, plan, done=is_done or not dry_run), store, as_json=as_json)
 
 
 def _run(
@@ -222,48 +221,63 @@ def _run(
             store.failed_edits = store_hooks.failed_edits(assessment)
 
 
-def _plan_protection(store: OffsiteSetup, root: Path, plan: AdoptionPlan | AdoptionRecord) -> None:
+def _with_new_protection(
+    store: OffsiteSetup, root: Path, plan: AdoptionPlan, backup: str | None, *, no_backup: bool
+) -> AdoptionPlan:
+    """Return the plan of a container that is not protected, with its backups, its store and its alerts."""
+    from haop.application.exposure import application_folders
     from haop.backup.store.setup import Owner
-    from haop.core.cluster import Cluster
-    from haop.core.project import load_folder
-    from haop.steps.adoption.facts import AdoptionPlan
-    from haop.steps.adoption.plan import system_identifier
+    from haop.steps.adoption import plan as planning
+    from haop.steps.protect.plan import application_of
 
-    if isinstance(plan, AdoptionPlan) and not plan.was_protected:
-        store.require_backups(plan.protection.backup)
-        store.test_for_container(plan.container, Owner(identifier=lambda: system_identifier(plan)))
-    elif store.text is not None:
-        store.test_for(Cluster.of(load_folder(root)))
-    _choose_files(store.files, root, plan)
+    container = plan.container
+    application = application_of(container, root, plan.spec) if plan.override else None
+    if no_backup:
+        protection = protection_options.declined(backup, store.text)
+        store.files.choose(application, None, container.image)
+    else:
+        default = protection_options.default_folder(plan.spec.name, application_folders(root, container.project))
+        repository = protection_options.choose_folder(backup, default, store.base, root, may_ask=store.asks)
+        store.test_for_container(container, Owner(identifier=lambda: planning.system_identifier(plan)))
+        store.files.choose(application, str(repository), container.image)
+        protection = store.new_protection(repository, container, plan.database_bytes)
+    return planning.with_protection(plan, store.with_alerts(protection), has_store=bool(store.plan))
 
 
-def _choose_files(files: FilesSetup, root: Path, plan: AdoptionPlan | AdoptionRecord) -> None:
+def _plan_for_project(
+    store: OffsiteSetup, root: Path, plan: AdoptionPlan | AdoptionRecord, *, no_backup: bool = False
+) -> None:
+    """Plan the store, the files and the alerts of a project that exists: a protected or an adopted one."""
     from haop.application.stack_record import stack_of
-    from haop.core.project import load_folder
+    from haop.core.cluster import Cluster
+    from haop.core.project import CONFIG, load_folder
     from haop.model.config.spec import node_image
     from haop.steps.adoption.facts import AdoptionPlan
     from haop.steps.protect.plan import application_of
 
+    project = load_folder(root)
+    if no_backup and "backup" in project.spec.sidecars:
+        hint = f"leave that option out; to end them, set enabled = false under [backup] in {root / CONFIG}"
+        raise Refused("--no-backup: the project exists already, and has backups", hint=hint)
+    if store.text is not None:
+        store.test_for(Cluster.of(project))
     if isinstance(plan, AdoptionPlan):
         application = application_of(plan.container, root, plan.spec) if plan.override else None
-        if plan.was_protected:
-            files.choose_for(load_folder(root).spec, application, plan.container.image)
-        else:
-            files.choose(application, plan.protection.backup, plan.container.image)
-    elif files.is_wanted is not None or files.exclude:
-        project = load_folder(root)
-        files.choose_for(project.spec, stack_of(project), node_image(project.spec))
+        store.files.choose_for(project.spec, application, plan.container.image)
+    else:
+        store.files.choose_for(project.spec, stack_of(project), node_image(project.spec))
+    store.alerts.choose_for(project, may_ask=store.asks)
 
 
-def _show_result(result: Result, store: OffsiteSetup, *, as_json: bool) -> None:
-    from haop.cli.output.store_setup import with_plan, with_result
+def _show_result(root: Path, result: Result, store: OffsiteSetup, *, as_json: bool) -> None:
+    from haop.cli.output.store_setup import with_plan
 
     if store.dry_run:  # the text of the plan has been shown
         result = with_plan(result, store.plan)._replace(text=result.text)
     for finding in store.failed_edits or ():
         Terminal().warn(finding.message, finding.hint)
         result = result._replace(exit_code=Degraded.exit_code)
-    show(with_result(result, store.result), as_json)
+    store.finish(root, result, as_json=as_json)
 
 
 def _plan(
@@ -305,18 +319,18 @@ def _repair(
 
     if not plan.lost:
         _warn_of_late_options(late, plan.root, plan.record)
-        _plan_protection(store, plan.root, plan.record)
+        _plan_for_project(store, plan.root, plan.record)
     show(with_plan(results.repair_plan(plan, request.command_prefix(plan.root, plan.record)), store.plan), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
             _warn_of_late_options(late, plan.root, plan.record)
-            _plan_protection(store, plan.root, plan.record)
+            _plan_for_project(store, plan.root, plan.record)
             show(with_plan(Result(), store.plan), as_json)
     if not dry_run:
         store.confirm_replacement(Terminal(yes))
         store.turn_on(plan.root)
-    _show_result(results.repaired(plan, done=not (plan.problem and dry_run)), store, as_json=as_json)
+    _show_result(plan.root, results.repaired(plan, done=not (plan.problem and dry_run)), store, as_json=as_json)
 
 
 def _warn_of_late_options(late: LateOptions, root: Path, record: AdoptionRecord) -> None:

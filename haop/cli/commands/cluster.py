@@ -119,7 +119,16 @@ def up(
         start = partial(follower.up, progress=terminal)
         show(status.result(cluster.project.spec, rollback.guarded(cluster, terminal, start, recover=start)), as_json)
         return
-    cluster, assessment = _start(cluster, terminal, prune=prune, accept_loss=accept_loss, carry_edits=carry_edits)
+    start_cluster = partial(_start, terminal=terminal, prune=prune, accept_loss=accept_loss, carry_edits=carry_edits)
+    if "backup" in cluster.project.spec.sidecars:
+        from haop.cli.commands import new_defaults
+        from haop.cli.commands.files_option import FilesSetup
+
+        files = FilesSetup(may_ask=not (yes or as_json), as_json=as_json)
+        cluster, assessment = start_cluster(new_defaults.choose(cluster, files))
+        assessment = new_defaults.with_first_snapshot(cluster, files, assessment)
+    else:
+        cluster, assessment = start_cluster(cluster)
     try:
         show(results.started(cluster, assessment), as_json)
     finally:  # also if the cluster is degraded

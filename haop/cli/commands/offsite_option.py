@@ -7,19 +7,24 @@ from pathlib import Path
 import typer
 
 from haop.backup import commands, post_restore
-from haop.backup.config import Archive
+from haop.backup.config import TURN_ON_BACKUPS, Archive
 from haop.backup.files.feature import task_of
 from haop.backup.store import changes, recovery_file, setup
 from haop.backup.store import hooks as store_hooks
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
-from haop.cli.commands import store_options
+from haop.cli.commands import protection_options, store_options
+from haop.cli.commands.alerts_option import AlertsSetup
 from haop.cli.commands.files_option import FilesSetup
-from haop.cli.dialogue import Terminal
+from haop.cli.dialogue import Terminal, is_on_terminal
 from haop.cli.opening import Reads, open_cluster
+from haop.cli.output import Result, show
+from haop.cli.output.store_setup import with_result
 from haop.core.cluster import Cluster
 from haop.core.operations import up
+from haop.core.operations.apply import save_edits
+from haop.core.operations.init import Protection
 from haop.core.project import CONFIG, load
-from haop.errors import HaopError, Refused
+from haop.errors import Degraded, HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.hint import Hint
 from haop.steps.adoption.container import connect_client
@@ -41,7 +46,9 @@ class OffsiteSetup:
     base: Path  # the folder in which the command was given
     may_ask: bool
     dry_run: bool = False
-    files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies both options
+    files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies these three
+    alerts: AlertsSetup = field(default_factory=AlertsSetup.from_environment)
+    has_new_recovery_file: bool = False
     tested: StorePlan | None = None
     result: StoreResult | None = None
     failed_edits: tuple[Finding, ...] | None = None  # of the store, in the command's last `haop up`; None: not known
@@ -51,10 +58,25 @@ class OffsiteSetup:
         """The store that has passed its test, with the size of the files that it will get."""
         return replace(self.tested, file_bytes=self.files.bytes) if self.tested else None
 
-    def require_backups(self, folder: str | None) -> None:
-        """Refuse a new project without a folder for backups."""
-        if self.text is not None and not folder:
-            raise Refused(_NO_BACKUPS, hint="name one too, for example: --backup /mnt/backups/shop")
+    @property
+    def asks(self) -> bool:
+        return self.may_ask and not self.dry_run and is_on_terminal()
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self.plan or self.files.edit or self.alerts.edits)
+
+    def new_protection(self, repository: Path, container: OldContainer, database_bytes: int) -> Protection:
+        """Return the protection of a new project, once its store and its files are chosen."""
+        data = Path(container.data_on_host)
+        local_file_bytes = 0 if self.plan else self.files.bytes  # With a store, the snapshots are only there.
+        return self.files.added_to(protection_options.in_folder(repository, data, database_bytes, local_file_bytes))
+
+    def with_alerts(self, protection: Protection) -> Protection:
+        """Return the protection of a new project with its addresses, for which a terminal asks."""
+        if self.asks:
+            self.alerts.ask()
+        return self.alerts.added_to(protection)
 
     def test(self, owner: Owner) -> None:
         """Gather the store's address and secrets, and test the store. Refuses one that `owner` cannot use."""
@@ -62,7 +84,7 @@ class OffsiteSetup:
             return
         if owner.project and Archive.name not in owner.project.spec.sidecars:
             config = owner.project.root / CONFIG
-            hint = Hint(f'add [backup] with repository = "FOLDER" to {config}; then haop up, and repeat this', "up")
+            hint = Hint(f"{TURN_ON_BACKUPS} in {config}; then haop up, and repeat this", "up")
             raise Refused(_NO_BACKUPS, hint=hint)
         present = changes.written_variables(owner.project) if owner.project else None
         access = store_options.access(
@@ -103,28 +125,41 @@ class OffsiteSetup:
 
     def turn_on(self, root: Path) -> None:
         """Lock a project, give it the tested store, start the offsite service, and wait for the first copy."""
-        if not (self.plan or self.files.edit):
+        if not self.has_changes:
             return
         self.ctx.find_root().obj = root
         cluster = open_cluster(self.ctx, changing=self.ctx.info_name, reads=Reads.FOLDER)
         with folder_in_hints(command_prefix(root)):
             # This second `up` repeats steps that the command has just printed as done.
-            with Terminal().step(f"turn on {'the offsite copy' if self.plan else 'the backup of the files'}") as report:
+            subject = "the backup of the files" if self.files.edit else "the alerts"
+            with Terminal().step(f"turn on {'the offsite copy' if self.plan else subject}") as report:
                 self.failed_edits = store_hooks.failed_edits(up.up(self.configure(cluster), Substeps(report)))
             self.await_copy(root)
 
     def configure(self, cluster: Cluster) -> Cluster:
         """Write the tested store into a project's files, and return the cluster with it."""
         if self.plan:
+            before = recovery_file.stored(cluster.project)
             cluster = store_hooks.configure(cluster, self.plan)
+            self.has_new_recovery_file = recovery_file.stored(cluster.project) != before
             self.result = StoreResult(self.plan.access.url, recovery_file.path_of(cluster.project), has_backup=False)
+        if self.alerts.edits:
+            cluster = save_edits(cluster.edited(*self.alerts.edits))
         return self.files.configure(cluster)
+
+    def finish(self, root: Path, result: Result, *, as_json: bool = False, is_running: bool = True) -> None:
+        """Test the new addresses, hand over a new recovery file, and show the command's result."""
+        if not (self.dry_run or self.alerts.send_test(root, is_running=is_running)):
+            result = result._replace(exit_code=result.exit_code or Degraded.exit_code)
+        if self.result and self.has_new_recovery_file and self.asks:
+            _hand_over(self.result.recovery_file)
+        show(with_result(result, self.result, is_running=is_running), as_json)
 
     def await_copy(self, root: Path) -> None:
         """Wait for the first copy of a project that runs with the store, and take the first snapshot of its files."""
         if self.result:
             self._await_backup(root)
-        if self.result or self.files.edit:
+        if self.result or self.files.is_turned_on:
             self.files.take_first_snapshot(root)
 
     def _await_backup(self, root: Path) -> None:
@@ -133,3 +168,13 @@ class OffsiteSetup:
         with on_interrupt(terminal.remark, lambda: f"the copy goes on; keep this file elsewhere: {file}"):
             post_restore.take_first_backup(cluster, terminal)
             self.result = StoreResult(self.result.url, file, store_hooks.await_first_copy(cluster, terminal))
+
+
+def _hand_over(file: Path) -> None:
+    """Show the recovery file, and wait until the operator has stored it: this machine has the only copy."""
+    terminal = Terminal()
+    terminal.announce("\nWithout this file, a lost machine's backups stay locked. Copy it into a password manager:\n")
+    terminal.announce(file.read_text())
+    with on_interrupt(terminal.remark, lambda: f"all else is done; keep this file elsewhere: {file}"):
+        while not terminal.allows("Have you stored it outside of this machine?"):
+            terminal.announce(f"Store it now; it is also in {file}")

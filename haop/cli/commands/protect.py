@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.cli import habits
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
 from haop.cli.dialogue import Terminal
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from haop.steps.protect.ladder import Undone
     from haop.steps.protect.plan import Plan
 
-_EXAMPLE = "for example: haop protect db --backup /mnt/backups/shop"
+_EXAMPLE = "for example: haop protect db"
 
 
 def register(app: typer.Typer) -> None:
@@ -38,6 +39,7 @@ def register(app: typer.Typer) -> None:
     traits=(),
 )
 @listed(Task.STEPS, 1)
+@habits.hints({"--no-backup": "haop protect always takes backups; to leave out only the files: --no-backup-files"})
 def protect(
     ctx: typer.Context,
     container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,
@@ -62,14 +64,14 @@ def protect(
     In the folder of a Compose project, name its database service; anywhere else, name the container. It needs
     PostgreSQL 15 or newer. The container and your Compose files stay as they are. haop adds its roles, its database,
     three lines of pg_hba.conf and settings that a reload applies, and runs its own containers beside yours. It shows
-    the plan and asks first; on a terminal it then asks for an address for alerts. It ends with the first backup. If it
-    is interrupted, run the same command again.
+    the plan and asks first. It ends with the first backup. If it is interrupted, run the same command again.
+
+    It also takes a snapshot of the application's folder and volumes each hour. Alerts go to NOTIFY_URLS, and a
+    heartbeat to HEARTBEAT_URL; haop reads both from the environment, or asks, and sends a test. You can add them later.
 
     --offsite also copies the backups, haop.toml and .env to a store, encrypted; you can add it later. It reads
     OFFSITE_KEY_ID, OFFSITE_KEY and OFFSITE_ENDPOINT from the environment, or asks. It tests the store first, and ends
     with the recovery file: keep that file elsewhere.
-
-    --backup-files takes a snapshot of the application's folder and volumes each hour; you can add it later, too.
 
     For automatic failover, run haop adopt later: the same backups go on. After haop adopt --undo, this
     command goes on with the cluster's backups and alerts, and needs no --backup.
@@ -79,12 +81,12 @@ def protect(
 
     \b
     Examples:
-      haop protect db --backup /mnt/backups/shop --dry-run
-      haop protect db --backup /mnt/backups/shop
+      haop protect db --dry-run
+      haop protect db
       haop protect shop-postgres --backup /mnt/backups/shop --yes
       haop protect db --backup /mnt/backups/shop --offsite s3://backups/shop
       haop protect --offsite s3://backups/shop
-      haop protect --backup-files --exclude ./logs
+      haop protect --exclude ./logs
       haop protect --accept-data
       haop protect --undo
     """
@@ -143,8 +145,10 @@ def protect(
 
 
 def _resume(cluster: Cluster, store: OffsiteSetup, terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+    from haop.application.stack_record import stack_of
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
+    from haop.model.config.spec import node_image
     from haop.steps.protect import command, plan
 
     root, spec = cluster.project.root, cluster.project.spec
@@ -156,9 +160,12 @@ def _resume(cluster: Cluster, store: OffsiteSetup, terminal: Terminal, *, dry_ru
     if changes_files:
         container = command.runtime_of(cluster).server.client().container
         store.files.choose_for(spec, plan.application_of(container, root, spec), container.image)
+    else:  # An interrupted command may not have turned them on.
+        store.files.choose_for(spec, stack_of(cluster.project), node_image(spec))
     show(with_plan(sentence, store.plan), as_json)
     if not dry_run:
         store.confirm_replacement(terminal)
+        store.alerts.choose_for(cluster.project, may_ask=store.asks)
         done = command.resume(store.configure(cluster), terminal)
         store.await_copy(root)
         _show_result(*done, store, as_json=as_json)
@@ -167,16 +174,15 @@ def _resume(cluster: Cluster, store: OffsiteSetup, terminal: Terminal, *, dry_ru
 def _show_result(cluster: Cluster, assessment: Assessment, store: OffsiteSetup, *, as_json: bool) -> None:
     from haop.backup.store import hooks as store_hooks
     from haop.cli.output import protect as results
-    from haop.cli.output.store_setup import with_result
     from haop.core.cluster import Cluster
     from haop.core.operations import status
     from haop.core.project import load
 
-    if store.result or store.files.edit:
+    if store.has_changes:
         cluster = Cluster.of(load(cluster.project.root))
         failed = store_hooks.failed_edits(assessment) if store.failed_edits is None else store.failed_edits
         assessment = store_hooks.with_failed_edits(status.observe(cluster), failed)
-    show(with_result(results.protected(cluster, assessment), store.result), as_json)
+    store.finish(cluster.project.root, results.protected(cluster, assessment), as_json=as_json)
 
 
 def _begin(
@@ -199,21 +205,19 @@ def _begin(
 
     may_ask = not (terminal.assumes_yes or dry_run or as_json)
     protection_options.introduce(f"PostgreSQL {planned.spec.postgres} in {planned.container.name}", may_ask=may_ask)
-    protection = protection_options.choose_folder(
-        backup, base, planned.root, may_ask=may_ask, warns=False, needs_backups=True
+    repository = protection_options.choose_folder(
+        backup, plan.default_repository(planned), base, planned.root, may_ask=may_ask, may_have_backups=True
     )
-    if not protection.backup:
-        store.require_backups(None)
-        raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
-    plan.require_own_backups(planned, protection.backup)
-    init.require_room(planned.root, command.project_files(planned, protection))
+    plan.require_own_backups(planned, str(repository))
+    init.require_room(planned.root, command.project_files(planned, init.Protection(str(repository))))
     store.test_for_container(planned.container, Owner(identifier=lambda: planned.facts.system))
-    store.files.choose(planned.application, protection.backup, planned.container.image)
-    space = estimate_new(protection.backup, planned.database_bytes, has_store=bool(store.plan))
+    store.files.choose(planned.application, str(repository), planned.container.image)
+    protection = store.new_protection(repository, planned.container, planned.database_bytes)
+    space = estimate_new(protection, planned.database_bytes, has_store=bool(store.plan))
     show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
-        protection = protection_options.with_address(protection, may_ask=may_ask)
+        protection = store.with_alerts(protection)
         with on_interrupt(
             terminal.remark, lambda: "to go on, run the same command again; to go back: haop protect --undo"
         ):
@@ -249,6 +253,7 @@ def _go_on(
     show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
+        store.alerts.choose_for(undone.project, may_ask=store.asks)
         done = ladder.go_on(undone, planned, files, terminal)
         store.turn_on(undone.root)
         _show_result(*done, store, as_json=as_json)

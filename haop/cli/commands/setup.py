@@ -2,23 +2,19 @@
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
 
-from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption, OffsiteOption
-from haop.cli.dialogue import Terminal, warn_of_variables
+from haop.cli.commands.protection_options import BackupOption, NoBackupOption, OffsiteOption
+from haop.cli.dialogue import warn_of_variables
 from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, become_owner, folder
-from haop.cli.output import Result, show
+from haop.cli.output import show
 from haop.cli.policy import Policy
 from haop.errors import Refused
 from haop.model.versions import POSTGRES_VERSIONS
-
-if TYPE_CHECKING:
-    from haop.core.operations.init import InitOptions
 
 EngineOption = Annotated[
     Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
@@ -72,12 +68,13 @@ def init(
         bool, typer.Option("--web", help="Also run a Django application with Redis and /api/health/; needs Compose.")
     ] = False,
     backup: BackupOption = None,
+    no_backup: NoBackupOption = False,
     offsite: OffsiteOption = None,
 ) -> None:
     """Create a project folder for a cluster. Overwrites nothing.
 
-    Writes haop.toml, .env with random passwords, .gitignore and stack/. On a terminal it asks for a folder for backups,
-    and for an address for alerts, which goes into .env. --offsite works as for haop protect; haop up begins the copy.
+    Writes haop.toml, .env with random passwords, .gitignore and stack/. The cluster gets backups; a terminal asks for
+    their folder. Alerts and --offsite work as for haop protect; haop up begins the copy.
 
     \b
     Examples:
@@ -90,19 +87,13 @@ def init(
       haop init shop --engine patroni --nodes 3 --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
           --host h3=ssh://ops@h3,10.0.0.3
     """
-    from haop.backup.store_hint import store_hint
-    from haop.cli.output.setup import initialised
-    from haop.core.operations.init import InitOptions, initialise
+    from haop.cli.commands import new_project
+    from haop.core.operations.init import InitOptions
     from haop.core.project import CONFIG
 
     root = (folder(ctx) / directory).resolve()
     become_owner(root)
-    is_new = not os.path.exists(root / CONFIG)  # noqa: PTH110 - any length
-    protection = protection_options.choose(
-        backup if is_new else None, folder(ctx), root, may_ask=is_new, is_remote=bool(host), warns=offsite is None
-    )
     options = InitOptions(
-        protection=protection,
         name=name,
         nodes=nodes,
         postgres=postgres,
@@ -115,35 +106,10 @@ def init(
         hosts=tuple(host or ()),
         web=web,
     )
-    if offsite is not None and is_new:
-        _init_with_store(ctx, root, directory, options, offsite)
-        return
-    done = initialise(root, options)
-    if offsite is not None:
-        Terminal().warn("--offsite has no effect: the project exists already", store_hint(done.project.spec))
-    if web and not done.created and "web" not in done.project.spec.sidecars:
-        Terminal().warn("--web has no effect: the project exists already", "add [web] to haop.toml, then run haop up")
-    show(initialised(done, directory))
-
-
-def _init_with_store(ctx: typer.Context, root: Path, directory: Path, options: InitOptions, offsite: str) -> None:
-    from haop.backup.store.setup import Owner
-    from haop.cli.commands.offsite_option import OffsiteSetup
-    from haop.cli.output.setup import initialised
-    from haop.cli.output.store_setup import with_plan, with_result
-    from haop.core.cluster import Cluster
-    from haop.core.operations.init import initialise, runs_in_containers
-    from haop.core.operations.render import refresh
-
-    store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=True)
-    store.require_backups(options.protection.backup)
-    store.test(Owner(in_container=runs_in_containers(options), is_over_hosts=options.engine == "patroni"))
-    done = initialise(root, options)
-    refresh(store.configure(Cluster.of(done.project)))
-    show(with_plan(initialised(done, directory), store.plan))
-    if options.hosts:
-        show("note: the store was tested from this machine; the host of the backups must reach it too")
-    show(with_result(Result(), store.result, is_running=False))
+    if os.path.exists(root / CONFIG):  # noqa: PTH110 - any length
+        new_project.repeat(root, directory, options, has_offsite=offsite is not None)
+    else:
+        new_project.create(ctx, directory, options, backup, offsite, no_backup=no_backup)
 
 
 @Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())

@@ -184,7 +184,7 @@ def _memory(plan: AdoptionPlan) -> str:
 
 def _space(plan: AdoptionPlan) -> Iterator[str]:
     if plan.space:
-        yield f"backups: {plan.space.summary}"
+        yield f"backups in {plan.protection.backup}: {plan.space.summary}"
 
 
 def _folder_line(plan: AdoptionPlan, folder: str) -> str:

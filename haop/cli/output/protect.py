@@ -108,9 +108,8 @@ def _next_steps(cluster: Cluster) -> Iterator[str]:
     yield "  try a restore:  haop drill restore"
     yield "  find a mistake: haop backup changes"
     if not (project.spec.notify or service_name(project.spec)):
-        yield f"  get alerts:     see [notify] in {project.root.name}/haop.toml"
-    else:
-        yield "  test an alert:  haop notify test"
+        container = project.spec.container
+        yield f"  get alerts:     NOTIFY_URLS=URL haop protect {container and (container.service or container.name)}"
     if Offsite.name not in project.spec.sidecars:
         yield f"  keep a copy:    {store_hint(project.spec)}"
 

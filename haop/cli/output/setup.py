@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from haop.addons.web.config import Web
+from haop.backup.config import Archive
 from haop.cli.output import Part, Result, styled, verbatim
 from haop.core.operations.init import ALLOW_REMARK, InitResult
 from haop.core.operations.render import Rendering, summary
@@ -23,7 +24,7 @@ _SPLIT_FILES = (
 )
 
 
-def initialised(done: InitResult, directory: Path) -> Result:
+def initialised(done: InitResult, directory: Path, *, has_store: bool = False) -> Result:
     root, spec = done.project.root, done.project.spec
     if not done.created:
         return Result([Text(f"{root} is already a project; nothing changed")])
@@ -32,6 +33,10 @@ def initialised(done: InitResult, directory: Path) -> Result:
     lines: list[Part] = [Text(head)]
     if spec.sizing:
         lines.append(f"sized for this machine: {', '.join(map(' '.join, spec.sizing.items()))}")
+    if archive := Archive.among(spec.sidecars).get(Archive.name):
+        lines.append(f"backups: {archive.repository}")
+        if archive.accept_same_disk and not (archive.second_host or has_store):
+            lines.append("note: that is on the disk of the database: if it fails, both are gone")
     if spec.hosts and len(spec.hosts.machines) > 1:
         lines.append(ALLOW_REMARK)
     if done.runtime_reason:

@@ -8,8 +8,8 @@ import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 from haop.clients.postgres.binaries import INSTALL_WHEEL, installations
 from haop.core.cluster import Cluster
@@ -18,6 +18,7 @@ from haop.core.project import (
     CONFIG,
     ENV,
     STACK,
+    Edit,
     Project,
     env_file,
     identity,
@@ -35,7 +36,7 @@ from haop.features import sidecar_kinds
 from haop.model.config.deployment import DEPLOYMENTS, HOSTS
 from haop.model.config.endpoint import PORT, ProxySpec
 from haop.model.config.hosts import LOCAL_DOCKER, NO_HOSTS, HostSpec, HostsSpec, parse_hosts
-from haop.model.config.sections import NOTIFY_URLS
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar
 from haop.model.config.sidecar_roles import InNewCluster
 from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
@@ -45,8 +46,6 @@ from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import file_type, sync_folder
 
-# Under [backup]. They are no defaults, so that an existing project keeps its schedule.
-NEW_BACKUP_KEYS: Mapping[str, Any] = {"keep_weekly": 4, "keep_monthly": 3}
 ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
 )
@@ -60,6 +59,8 @@ class Protection:
     backup: str | None = None  # the repository
     is_same_disk: bool = False  # as the database's; the operator has been told
     alerts: str | None = field(default=None, repr=False)  # addresses
+    heartbeat: str | None = field(default=None, repr=False)
+    keys: Mapping[str, object] = field(default_factory=dict)  # further ones of [backup], such as what was declined
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,7 +116,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     files = with_protection(rendering.project_files(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
     if options.web:
         files[CONFIG] = _with_web(files[CONFIG], spec)
-    with _new_project(folder, files, Protection() if spec.hosts else options.protection) as project:
+    with _new_project(folder, files, Protection() if options.hosts else options.protection) as project:
         detail = f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes"
         project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=detail)
         render.refresh(Cluster.of(project))
@@ -133,16 +134,25 @@ def _wanted_runtime(options: InitOptions) -> str | None:
 
 def with_protection(files: Mapping[str, str], protection: Protection, hosts: HostsSpec = NO_HOSTS) -> dict[str, str]:
     """Return the files of a new project, with backups and alerts turned on."""
-    config, env = files[CONFIG], files[ENV]
+    texts, keys = dict(files), protection.keys
     if protection.backup:
         second = {"second_host": hosts.machines[1].name} if len(hosts.machines) > 1 else {}
         accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
-        keys = {"repository": protection.backup, **NEW_BACKUP_KEYS, **second, **accepted}
-        config = toml_text.with_table(config, "backup", keys)
-    if protection.alerts:
-        config = toml_text.with_table(config, "notify", {})
-        env = env_file.with_values(env, {NOTIFY_URLS: protection.alerts})
-    return {**files, CONFIG: config, ENV: env}
+        keys = {"repository": protection.backup, **second, **accepted, **keys}
+    if keys:
+        texts[CONFIG] = toml_text.with_table(texts[CONFIG], "backup", keys)
+    for edit in alert_edits(protection.alerts, protection.heartbeat, has_notifier=False):
+        texts[edit.file] = edit.change(texts[edit.file])
+    return texts
+
+
+def alert_edits(addresses: str | None, heartbeat: str | None, *, has_notifier: bool) -> list[Edit]:
+    """Return the edits of `haop.toml` and `.env` that send alerts to these addresses, and the heartbeat to its own."""
+    values = {key: value for key, value in ((NOTIFY_URLS, addresses), (HEARTBEAT, heartbeat)) if value}
+    edits = [Edit(ENV, partial(env_file.with_values, changes=values))] if values else []
+    if addresses and not has_notifier:
+        edits.append(Edit(CONFIG, partial(toml_text.with_table, table="notify", values={})))
+    return edits
 
 
 def _with_web(config: str, spec: ClusterSpec) -> str:

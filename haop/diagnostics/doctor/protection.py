@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from haop.backup.config import Archive, Offsite, archives
+from haop.backup.config import TURN_ON_BACKUPS, Archive, Offsite, archives
 from haop.backup.store.verdict import obstacles_of_files
 from haop.backup.store_hint import store_hint
 from haop.diagnostics.doctor.facts import ALERT, FOLLOWER, Facts
@@ -192,7 +192,7 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
 
 def _backups(facts: Facts) -> Iterator[Obstacle]:
     if Archive.name not in facts.spec.sidecars:
-        step = f'create a folder, add [backup] with repository = "FOLDER" to {facts.path("haop.toml")}, then: haop up'
+        step = f"{TURN_ON_BACKUPS} in {facts.path('haop.toml')}, then: haop up"
         yield "there are no backups", step
     for name in archives(facts.spec.sidecars):
         yield from _problems_of(facts, name, but=("backup-disk", "backup-anew"))

@@ -63,7 +63,7 @@ def refuse_cluster_keys(document: Mapping[str, Any]) -> None:
         table, _, key = path.partition(".")
         if table in document and (not key or (isinstance(document[table], dict) and document[table].get(key))):
             raise SpecError(path, "that needs a cluster; remove it, or first run: haop adopt")
-    if "backup" not in document:
+    if "backup" not in document or (isinstance(backup := document["backup"], dict) and backup.get("enabled") is False):
         raise SpecError("backup", "missing; to end the backups of a protected container: haop protect --undo")
     if isinstance(guard := document.get("guard"), dict) and guard.get("enabled") is False:
         raise SpecError("guard.enabled", "only the guard finds the container after a restart; remove this key")

@@ -67,15 +67,12 @@ class OffsiteDrillFeature(Feature):
             return
         from haop.backup.store.last_drill import LastDrill
 
-        lacks_guard = offsite.drill_seconds and not (spec.hosts or spec.guard.enabled)
-        if offsite.drill_seconds is None or lacks_guard:
-            remedy = "enable the guard" if lacks_guard else 'set drill_every = "30d" under [offsite] ("0s": never)'
+        if offsite.drill_seconds != 0 and not (spec.hosts or spec.guard.enabled):
             yield advice(
                 code="offsite-drill-unscheduled",
                 node=Offsite.name,
-                message="no drill restores from the offsite store by itself; each one downloads a backup and any "
-                "files, which can cost money",
-                hint=Hint(f"to schedule it, {remedy}, and run haop up", "up"),
+                message="no drill restores from the offsite store by itself, because the guard is off",
+                hint=Hint("enable it under [guard], and run haop up", "up"),
             )
         if (last := LastDrill.of(cluster.project).load()) and last.problems:
             more = f"; and {len(last.problems) - 1} more" if last.problems[1:] else ""

@@ -141,9 +141,7 @@ def make(
         files[CONFIG] = toml_text.with_table(files[CONFIG], Archive.name, {"files": False})
         changes.append("backup.files becomes false; once the application's files are here, turn it on again")
     found = None if awaits_files else application.plan(stored, files[CONFIG], root, request.image)
-    config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
-    if not stored.files:  # without these keys, the first night would prune the weekly and monthly backups
-        config = toml_text.with_table(config, Archive.name, init.NEW_BACKUP_KEYS)
+    config = repository_edit(repository).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)
     init.check_config(files[CONFIG])
     if not (awaits_files or has_files):
@@ -168,10 +166,9 @@ def rehearsal_edit(*, is_rehearsal: bool) -> Edit:
     return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=is_rehearsal or None))
 
 
-def repository_edit(repository: Path, root: Path) -> Edit:
+def repository_edit(repository: Path) -> Edit:
     """Return the edit that names the folder for backups. The store has a second copy, so any disk will do."""
-    accepted = {"accept_same_disk": True} if repository_folder.is_on_disk_of_new_cluster(repository, root) else {}
-    values = {"repository": str(repository), **accepted}
+    values = {"repository": str(repository), "accept_same_disk": True}
     return Edit(CONFIG, partial(toml_text.with_table, table=Archive.name, values=values))
 
 

@@ -92,7 +92,7 @@ def with_options(cluster: Cluster, stored: StoredProject, request: MachineReques
     if request.backup:
         folder = repository_folder.check_new(project.root, request.backup, project.root, may_have_backups=True)
         init.create_backup_folder(init.Protection(str(folder)))
-        edits.append(plan.repository_edit(folder, project.root))
+        edits.append(plan.repository_edit(folder))
     return save_edits(cluster.edited(*edits))
 
 

@@ -14,6 +14,7 @@ from docker.errors import APIError, NotFound
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.backup import disk
 from haop.clients.docker import listing, registry, selinux, swarm, temporary
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
 from haop.clients.docker.engine import (
@@ -148,6 +149,7 @@ class OldContainerClient:
             is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
             has_health_check=((config.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"],
+            data_on_host=str(disk.data_path(found)),
             own_environment={name: value for name, value in environment.items() if of_image.get(name) != value},
             memory=settings.memory,
             cpus=settings.cpus,

@@ -55,6 +55,7 @@ class OldContainer(ContainerSettings):
     is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
     has_health_check: bool = False  # its own, or that of its image
+    data_on_host: str = "/"  # a path of this machine on the disk of its data directory
     network_users: tuple[str, ...] = ()  # running containers that share its network namespace
     socket_users: Mapping[str, tuple[str, ...]] = field(repr=False, default_factory=dict)  # with their variables
     neighbours: tuple[str, ...] = ()  # running containers on its networks

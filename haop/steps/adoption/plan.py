@@ -128,7 +128,7 @@ def with_protection(adoption: AdoptionPlan, protection: init.Protection, *, has_
         hint = "--offsite copies the backups elsewhere, also later"
         adoption = replace(adoption, remarks=(*adoption.remarks, Remark(code="same-disk", message=message, hint=hint)))
     if protection.backup and not adoption.was_protected:
-        adoption = _with_space(adoption, protection.backup, has_store=has_store)
+        adoption = _with_space(adoption, has_store=has_store)
     check_config(project_files(adoption)[CONFIG])
     return adoption
 
@@ -403,7 +403,7 @@ def _with_rehearsed_dump(adoption: AdoptionPlan, source: _Source, progress: Prog
     return replace(adoption, dump=planned, remarks=(*adoption.remarks, *warnings))
 
 
-def _with_space(adoption: AdoptionPlan, repository: str, *, has_store: bool) -> AdoptionPlan:
-    space = estimate_new(repository, adoption.database_bytes, has_store=has_store)
+def _with_space(adoption: AdoptionPlan, *, has_store: bool) -> AdoptionPlan:
+    space = estimate_new(adoption.protection, adoption.database_bytes, has_store=has_store)
     short = [Remark(code="backup-space", message=space.shortage, hint=MORE_SPACE)] if space.shortage else []
     return replace(adoption, space=space, remarks=(*adoption.remarks, *short))

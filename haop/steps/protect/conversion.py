@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from haop.application.adoption_record import AdoptionRecord
-from haop.core.operations.init import NEW_BACKUP_KEYS, check_config
+from haop.core.operations.init import check_config
 from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
 from haop.core.project.names import ID_KEY
 from haop.model.authentication import ADMIN_KEY
@@ -24,10 +24,7 @@ def for_cluster(protected: Project, new: Mapping[str, str]) -> dict[str, str]:
     env = env_file.with_values(protected.text(ENV), {SUPERUSER_KEY: None})
     present = env_file.values(env).keys() - {*_PASSWORDS, "REWIND_USER"}
     env = env_file.with_values_of(env, new[ENV], [key for key in env_file.values(new[ENV]) if key not in present])
-    config = new[CONFIG]
-    for key in NEW_BACKUP_KEYS.keys() - toml_text.parse(protected.config).get("backup", {}).keys():
-        config = toml_text.with_key(config, "backup", key, None)  # the project keeps its schedule
-    return {**new, CONFIG: _config(protected, config, _OF_THE_SERVER), ENV: env}
+    return {**new, CONFIG: _config(protected, new[CONFIG], _OF_THE_SERVER), ENV: env}
 
 
 def for_container(cluster: Project, record: AdoptionRecord, spec: ClusterSpec) -> dict[str, str]:

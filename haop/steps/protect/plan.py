@@ -3,6 +3,7 @@
 import os
 import os.path
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from haop.application import compose_project, exposure
 from haop.application.adoption_record import AdoptedVolume
 from haop.application.mount_limits import OwnFiles
 from haop.application.stack import Database, Stack
+from haop.backup import default_folder
 from haop.backup import folder as repository_folder
 from haop.backup.layout import IDENTIFIER
 from haop.backup.service import BackupService
@@ -83,7 +85,7 @@ def find_container(reference: str, base: Path) -> OldContainer:
     if found.managed_by_haop:
         raise Refused(
             f"{found.name} belongs to a cluster of haop",
-            hint=Hint("for backups, add [backup] to its haop.toml; then: haop up", "up"),
+            hint=Hint("to see its backups, in its folder: haop backup list"),
         )
     return found
 
@@ -243,6 +245,18 @@ def _application(found: OldContainer, server: OldServer, requested: str | None) 
 def is_repository(repository: str | None, base: Path, backup: str | None) -> bool:
     """Return whether the option --backup is left out, or names this repository."""
     return backup is None or os.path.realpath(base / os.path.expanduser(backup)) == os.path.realpath(repository or "")  # noqa: PTH111 - it never raises
+
+
+def default_repository(plan: Plan) -> Path | None:
+    """Return the folder for backups without `--backup`: the one from before an undo, or else an unused one."""
+    avoided = exposure.application_folders(plan.root, plan.container.project)
+    if not (folder := default_folder.preferred(plan.spec.name, avoided)):
+        return None
+    if folder.is_dir() and repository_folder.has_backups(folder):
+        with suppress(Refused):
+            require_own_backups(plan, str(folder))
+            return folder
+    return default_folder.unused(folder)
 
 
 def require_own_backups(plan: Plan, repository: str) -> None:

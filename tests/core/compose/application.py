@@ -81,7 +81,11 @@ class Stack:
         return self.compose("exec", "-T", "app", "psql", "-XAtq", "-c", statement)
 
     def adopt(self, haop, *options):
-        return haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(2)), *options)
+        """Adopt the service; with backups and files only if the options ask for them."""
+        declined = (
+            () if "--backup-files" in options else ("--no-backup-files" if "--backup" in options else "--no-backup",)
+        )
+        return haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(2)), *declined, *options)
 
     @contextmanager
     def running(self):

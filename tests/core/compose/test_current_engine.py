@@ -78,7 +78,7 @@ def test_pulled_image_is_adopted_and_upgraded_and_a_new_cluster_is_built_once(fo
             (home / "compose.yaml").write_text(STACK.format(name=name, image=image))
             run("docker", "compose", "--project-directory", home, "up", "--detach", "--wait")
             haop = partial(run, sys.executable, "-m", "haop", "-C", home)
-            haop("adopt", "db", "--yes", "--stop-with-stack")
+            haop("adopt", "db", "--yes", "--stop-with-stack", "--no-backup")
             return haop, home / f"{name}-ha/haop.toml"
 
         def digest(image):

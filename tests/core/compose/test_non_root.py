@@ -32,7 +32,7 @@ def test_docker_group_member_needs_no_root(folder: Path, other_user: dict[str, A
         return subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, **as_user)
 
     name, first = f"shop-operator-{os.getpid()}", support.free_ports(3)
-    made = haop("init", "shop", "--runtime", "compose", "--name", name, "--first-port", str(first))
+    made = haop("init", "shop", "--runtime", "compose", "--no-backup", "--name", name, "--first-port", str(first))
     assert made.returncode == 0, made.stderr
     config = folder / "shop" / "haop.toml"  # the drill's verdict must not depend on the machine's load
     config.write_text(re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text()))

@@ -51,7 +51,7 @@ def sql(run, statement):
 def test_podman_5_adopts_fails_over_and_starts_a_new_cluster(folder):
     with stack_on_podman(5, folder) as run:
         assert "Podman" in run("haop", "adopt", "db", "--yes", "--stop-with-stack", code=2).stderr
-        run("haop", "adopt", "db", "--yes")
+        run("haop", "adopt", "db", "--yes", "--no-backup")
         run("docker", "kill", "shop-ha-db1-1")
         wait_until(lambda: sql(run, "SHOW cluster_name") == "db2", deadline=90, waiting_for="the failover")
         poll(lambda: run("haop", "status", code=None).returncode == 0, deadline=90, waiting_for="db1 to follow")

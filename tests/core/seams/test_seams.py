@@ -37,7 +37,7 @@ def test_custom_engine_and_sidecar_run_as_processes(folder: Path, runtime: str) 
         assert done.exit_code == code, done.output
         return done.stdout
 
-    haop("init", str(root), "--runtime", runtime, "--first-port", str(support.free_ports(3)))
+    haop("init", str(root), "--runtime", runtime, "--no-backup", "--first-port", str(support.free_ports(3)))
     config = root / "haop.toml"
     text = config.read_text().replace('engine = "streaming"', 'engine = "single"')
     text = re.sub(r"(\[guard\][^\n]*\nenabled = )true", r"\1false", text)

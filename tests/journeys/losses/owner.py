@@ -1,5 +1,6 @@
 """The owner of a stack: writes through the application, deploys, and keeps the ledger."""
 
+import os
 import re
 import secrets
 import time
@@ -39,7 +40,9 @@ class Owner:
         self.write(_FIRST_UPLOADS)
         machine.run("sql 'VACUUM orders' 'SELECT pg_switch_wal()' CHECKPOINT")
         self.ledger.rows_stored_until = self.ledger.files_stored_until = time.time()
-        options = f"--yes --backup /srv/backups --offsite {self.store.url} --backup-files"
+        options = f"--offsite {self.store.url} --yes"
+        if "HAOP_LOSSES_COMMIT" in os.environ:  # Before 0.7.0 these were no defaults.
+            options += " --backup /srv/backups --backup-files"
         done = machine.haop(f"{self.stack.step} db {options}", **self.store.variables)
         assert (done.returncode, bool(machine.kept_file)) == (0, True), done.stdout
         if self.stack.drill == "off" and "drill_every" in machine.run(f"cat {CLUSTER}/haop.toml"):  # not in 0.5.0

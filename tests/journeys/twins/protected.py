@@ -19,7 +19,7 @@ class ProtectedTwin(Twin):
         """Protect the container, which must neither restart it nor change a file of the owner."""
         state = "sql 'SELECT pg_postmaster_start_time()'; compose config; git diff"
         before = self.run(state)
-        self.run("haop protect db --backup ~/backups --yes")
+        self.run("haop protect db --yes")
         assert self.run(state) == before
 
     def await_protection(self) -> None:
@@ -28,7 +28,7 @@ class ProtectedTwin(Twin):
         position, segment = self.eventually(f"admin '{query}'").split("|")
         self.eventually(f"""
             admin "SELECT application_name FROM pg_stat_replication WHERE write_lsn >= '{position}'" | grep -x {ARCHIVE}
-            ls ~/backups/wal/{segment}*""")
+            ls $(sed -n 's/^repository = "\\([^"]*\\).*/\\1/p' */haop.toml)/wal/{segment}*""")
 
     def survive_disaster(self, seed: int) -> None:
         """Drop the table, or with an even seed delete the data directory; then restore the whole server."""

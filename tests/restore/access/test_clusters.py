@@ -20,7 +20,14 @@ def test_adopted_roles_get_the_passwords_of_the_containers():
         stack.sql("CREATE ROLE wiki LOGIN PASSWORD 'of-the-target'")
         deploy(stack, "shop", OWN)
         stack.haop(
-            "adopt", "db", "--first-port", str(support.free_ports(2)), "--backup", str(stack.repository), "--yes"
+            "adopt",
+            "db",
+            "--first-port",
+            str(support.free_ports(2)),
+            "--backup",
+            str(stack.repository),
+            "--no-backup-files",
+            "--yes",
         )
         try:
             # The database's own variable keeps the first password of shop, as it does in most stacks.

@@ -119,6 +119,7 @@ def assert_proved(haop, name, report):
 def with_store(cluster, store, haop, more=""):
     config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
     table = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n{more}'
+    table += "" if "drill_every" in more else '\ndrill_every = "0s"'
     config.write_text(f"{config.read_text()}\n{table}\n")
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
     assert haop("-C", str(cluster.project.root), "up", "--yes").code == 3  # the backups share the disk

@@ -73,7 +73,6 @@ def codes(cluster):
 
 def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, monkeypatch):
     """On Compose, `test_adopted.py` has both verdicts, and `test_application.py` the archive that was cut."""
-    assert "offsite-drill-unscheduled" in codes(shop)
     sync_offsite(shop)
     assert "no backup" in drill(shop).problems[0]
     assert "offsite-drill-failed" in codes(shop)

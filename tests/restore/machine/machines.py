@@ -64,7 +64,9 @@ def lost_stack(command, change, /, *, backup_code=0, **service):
         with pytest.MonkeyPatch.context() as patch:
             for name, value in {"ENDPOINT": store.url, "KEY_ID": KEY_ID, "KEY": KEY}.items():
                 patch.setenv(f"OFFSITE_{name}", value)
-            stack.haop(*command, "db", "--backup", str(stack.repository), "--offsite", URL, "--yes")
+            stack.haop(
+                *command, "db", "--backup", str(stack.repository), "--offsite", URL, "--no-backup-files", "--yes"
+            )
         stack.bucket = store.bucket
         change(stack)
         del stack.bucket  # the stack is copied

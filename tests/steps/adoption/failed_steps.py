@@ -11,8 +11,11 @@ class Shop(Stack):
     rows = 1000
 
     def command(self, *options):
-        port = () if self.project.exists() else ("--first-port", support.free_ports(2))
+        port = () if self.project.exists() else ("--first-port", support.free_ports(2), *self.backups(options))
         return "-C", self.folder, "adopt", "db", "--yes", *options, *port
+
+    def backups(self, options):
+        return ("--no-backup-files",) if "--backup" in options else ("--no-backup",)
 
     def assert_served_by(self, node):
         """`node` is "" for the single container."""

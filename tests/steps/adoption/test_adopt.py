@@ -121,7 +121,7 @@ def test_adopt_compose_service_of_postgres_17(haop: Haop, folder: Path) -> None:
         assert (before, files) == (state(container), sorted(folder.iterdir()))
 
         with cluster_removed_afterwards(haop, project):
-            done = haop("adopt", container, "--yes", "--json")
+            done = haop("adopt", container, "--yes", "--json", "--no-backup")
             assert done.code == 0, done.err
             document = json.loads(done.out)
             assert (document["schema"], document["done"]) == ("haop.adopt/1", True)
@@ -166,7 +166,7 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
         assert killed != whole
         monkeypatch.setattr(foreign, "_MOVE", killed)
         monkeypatch.setattr(foreign, "_MOVE_BACK", "exit 137")
-        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
+        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes", "--no-backup")
         assert done.code == 1
         assert "run it again to resume: haop adopt" in done.err
         assert f"the database is down ({name} is stopped)" in done.err.splitlines()[-1]
@@ -198,7 +198,7 @@ def test_adopt_bind_mount_of_postgres_18_with_a_superuser_and_a_logical_slot(hao
         psql(name, ROWS, user="postgres")
         rows = as_application(port, "postgres")
         read_a_logical_slot(name)
-        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
+        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes", "--no-backup")
         assert done.code == 0, done.err
         assert "its logical slots are kept" in done.out + done.err
         question = "SELECT slot_name FROM pg_replication_slots WHERE failover"

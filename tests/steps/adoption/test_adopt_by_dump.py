@@ -91,7 +91,18 @@ def old(haop, folder):
 
 
 def command(name, folder):
-    return "adopt", name, "ha", "--name", f"{name}-ha", "--postgres", "17", "--passfile", str(folder / "passwords")
+    return (
+        "adopt",
+        name,
+        "ha",
+        "--name",
+        f"{name}-ha",
+        "--no-backup",
+        "--postgres",
+        "17",
+        "--passfile",
+        str(folder / "passwords"),
+    )
 
 
 def test_everything_arrives_and_undo_names_the_lost_writes(haop, folder, old, monkeypatch):

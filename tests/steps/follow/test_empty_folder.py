@@ -59,7 +59,7 @@ def adopted_and_empty():
         port = support.free_ports(10)
         try:
             first.run("docker", "compose", "up", "--detach", "--wait")
-            first.haop("adopt", "db", "--yes", "--first-port", str(port))
+            first.haop("adopt", "db", "--yes", "--no-backup", "--first-port", str(port))
             yield first, second, ("follow", f"ssh://ops@{gateway}{first.folder}", "--port", str(port + 8))
         finally:
             remove_all(f"{name}.*-guard-", "ps --all --quiet", "rm --force")  # first: they remove containers, too

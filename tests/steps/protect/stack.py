@@ -74,7 +74,9 @@ class Stack:
         )
 
     def protect(self, *options, code=0):
-        return self.haop("protect", "db", "--backup", str(self.repository), "--yes", *options, code=code)
+        """Protect the service; with the files only if the options ask for them."""
+        declined = () if "--backup-files" in options or self.project.exists() else ("--no-backup-files",)
+        return self.haop("protect", "db", "--backup", str(self.repository), "--yes", *declined, *options, code=code)
 
     def write(self):
         """Add an order, and return the number of orders."""

@@ -41,6 +41,7 @@ from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.container import IMAGE_PREFIX
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.docker_resource import DockerResource
 from haop.model.hint import Hint, only_up
@@ -718,7 +719,8 @@ class ComposeRuntime(Runtime):
         if is_node(self._spec, name):
             cut = self._networks.missing(found)
             return (Problem.CUT_OFF, f"{Problem.CUT_OFF} {' and '.join(cut)}") if cut else (None, None)
-        if found["State"].get("Health", {}).get("Status") == "unhealthy":
+        is_archive = name in ReceivesWal.among(self._spec.sidecars)  # Its own findings are exact, and end at once.
+        if not is_archive and found["State"].get("Health", {}).get("Status") == "unhealthy":
             return Problem.UNHEALTHY, Problem.UNHEALTHY
         return None, None
 

@@ -1,0 +1,86 @@
+"""The step of `haop up` that turns on the defaults of the backups which a project's `haop.toml` has no key for."""
+
+from dataclasses import replace
+
+from haop.application.stack_record import stack_of
+from haop.backup import commands, default_keys, defaults
+from haop.backup.config import Archive, Offsite
+from haop.backup.files.feature import task_of
+from haop.backup.store.setup import drill_edit
+from haop.cli.commands.files_option import FilesSetup
+from haop.cli.dialogue import Terminal
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.status import Assessment
+from haop.core.project import Edit, applied, config_file, placement
+from haop.core.state.records import replacement
+from haop.model.config.spec import node_image
+from haop.model.health import health
+from haop.model.hint import Hint
+from haop.model.text import size
+from haop.system.tolerance import tolerated
+
+
+def choose(cluster: Cluster, files: FilesSetup) -> Cluster:
+    """Measure what is not decided, say what is turned on, and return the cluster with those keys. Writes nothing."""
+    project = cluster.project
+    if project.spec.rehearsal or replacement.pending(project):
+        return cluster
+    if (project.spec.hosts or placement.has_run(project.records)) and not applied.is_of_this_haop(project):
+        _name_plain_defaults(cluster)
+    cluster = default_keys.with_running_values(cluster)
+    if defaults.are_files_undecided(cluster.project.spec):
+        with tolerated("the application's files were not measured"):
+            files.choose_for(cluster.project.spec, stack_of(project), node_image(project.spec))
+    edits = [files.edit] if files.edit else []
+    if defaults.is_drill_undecided(cluster.project.spec):
+        with tolerated("the size of the offsite drill was not measured"):
+            edits += _choose_drill(cluster, files)
+    return cluster.edited(*edits) if edits else cluster
+
+
+def with_first_snapshot(cluster: Cluster, files: FilesSetup, of_up: Assessment) -> Assessment:
+    """Take the first snapshot of files that were turned on, and return the status after it."""
+    if not (files.is_turned_on and of_up.status.primary):
+        return of_up
+    with tolerated("the first snapshot of the files has failed"):
+        files.take_first_snapshot(cluster.project.root)
+    later = status.observe(cluster)
+    codes = {finding.code for finding in later.findings}
+    only_of_up = (finding for finding in of_up.findings if finding.code not in codes)
+    findings = (*later.findings, *only_of_up)
+    return replace(later, findings=findings, health=health(later.status, findings))
+
+
+def _name_plain_defaults(cluster: Cluster) -> None:
+    """After an update of haop, name the defaults that need no measurement and that 0.6.0 had off."""
+    tables, sidecars = config_file.tables(cluster.project), cluster.project.spec.sidecars
+    archive = Archive.among(sidecars)[Archive.name]
+    for key, count in (("weekly", archive.keep_weekly), ("monthly", archive.keep_monthly)):
+        if f"keep_{key}" not in tables[Archive.name]:
+            Terminal().remark(f"on by default: {count} {key} backups stay; to decline: keep_{key} = 0 under [backup]")
+    can_store_configuration = Offsite.name in sidecars and not cluster.project.spec.hosts
+    if can_store_configuration and "include_configuration" not in tables[Offsite.name]:
+        Terminal().remark(
+            "on by default: the store gets haop.toml and .env, encrypted; to decline: "
+            "include_configuration = false under [offsite]"
+        )
+
+
+def _choose_drill(cluster: Cluster, files: FilesSetup) -> list[Edit]:
+    """Return the edit for the drill; none while it waits for an answer, or while no running service has a backup."""
+    if not (space := commands.estimate_space(cluster)):
+        return []
+    file_bytes = task.status.read().bytes if (task := task_of(cluster)) else files.bytes
+    count, terminal = space.database_bytes + file_bytes, Terminal()
+    drill = (
+        f"a drill restores from the offsite store every {defaults.DRILL_DAYS} days, and downloads about {size(count)}"
+    )
+    if count <= defaults.UNASKED_BYTES:
+        terminal.remark(f'on by default: {drill}; to decline: drill_every = "0s" under [offsite]')
+        return [drill_edit(is_on=True)]
+    if files.may_ask:
+        return [drill_edit(is_on=terminal.agrees(f"By default {drill}, which can cost money. Allow it?"))]
+    message = f"by default {drill}; that can cost money, so it waits for your answer"
+    terminal.warn(message, Hint(f"{defaults.DRILL_ANSWER}, then: haop up", "up"))
+    return []
