@@ -20,7 +20,7 @@ from haop.backup.config import Offsite
 from haop.core.project import Secrets
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
-from haop.model.config import drills, hosts, sections
+from haop.model.config import drills, hosts, secret_settings, sections
 from haop.model.config.container import OF_CLUSTERS
 from haop.model.config.databases import password_key
 from haop.model.config.spec import ClusterSpec
@@ -255,6 +255,7 @@ def env_keys() -> set[str]:
     """The keys of .env that haop reads; NAME stands for a part that you choose."""
     required = {field.name.upper() for field in fields(Secrets)} - {"VALUES"}
     optional = {ADMIN_KEY, sections.NOTIFY_URLS, sections.HEARTBEAT, f"{sections.SERVER_ENV}NAME", password_key("name")}
+    optional.add(f"{secret_settings.PREFIX}NAME")
     return required | optional | {SUPERUSER_KEY} | {key for kind in sidecar_kinds() for key in kind.keys}
 
 

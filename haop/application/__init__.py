@@ -10,7 +10,7 @@ Any Compose project, whether its database is adopted or not:
 - `sizes` measures the `synced_mounts`, `disk_space` limits their copies, and `users` says who writes into them.
 - `images` identifies its images, `logins` finds its passwords, and `gitignore` keeps haop's secrets out of its git.
 - `exposure` keeps those secrets out of its images and containers, and `recovery_copies` the recovery file;
-  `exposed_secrets` reports and repairs an existing project.
+  `exposed_secrets` reports and repairs an existing project. `exposed_backups` does all that for the backups.
 
 The override, with which its database's service leads to a cluster:
 

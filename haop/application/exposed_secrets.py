@@ -1,7 +1,8 @@
-"""The finding `secrets-exposed` of an existing project, and its repair by `haop doctor --fix`."""
+"""The finding `secrets-exposed` of an existing project, and its repair by `haop up` and `haop doctor --fix`."""
 
+import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -10,23 +11,27 @@ from haop.application.exposure import VisibleFolder
 from haop.core.project import ENV, Project, env_file, guard_hold, private_folder
 from haop.errors import BadConfiguration, Refused
 from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+
+_LOG = logging.getLogger(__name__)
 
 CODE = "secrets-exposed"
+_AFTERWARDS = (
+    "build the image again; if they may have left this machine, as in an image, replace haop's passwords, and any "
+    f"keys of a store and certificates: haop explain {CODE}"
+)
 
 
-def findings(project: Project) -> Iterator[Finding]:
+def findings(project: Project, visible: Sequence[VisibleFolder]) -> Iterator[Finding]:
     """Yield a note if a build context or a mount has the project's secrets, or a copy of a file with them."""
-    visible, copies = _examine(project)
-    files = [*filter(os.path.exists, exposure.secret_paths(project.root)), *copies]
+    files = [*filter(os.path.exists, exposure.secret_paths(project.root)), *_copies(project, visible)]
     if cause := exposure.showing(visible, files):
         names = (os.path.relpath(each, project.root.parent) for each in files if exposure.showing([cause], [each]))
         yield Finding(
             code="secrets-exposed",
             severity=Severity.INFO,
             message=f"haop's passwords and keys are in {cause.name}: {', '.join(names)}",
-            hint="move them out, with no restart: haop doctor --fix; then build the image again; if they may have "
-            "left this machine, as in an image, replace haop's passwords, and any keys of a store and certificates: "
-            f"haop explain {CODE}",
+            hint=Hint(f"move them out, with no restart: haop up; then {_AFTERWARDS}", "up"),
         )
 
 
@@ -36,7 +41,8 @@ def repair(project: Project) -> None:
     Raises:
         Refused: there is no place for them, or the guard uses `.haop` and that would have to be copied.
     """
-    visible, copies = _examine(project)
+    visible = exposure.visible_to(project)
+    copies = _copies(project, visible)
     if move := exposure.plan(project.root, visible):
         nearest = next(filter(os.path.exists, (move.parent, *move.parent.parents)))
         is_in_use = project.records == project.dot_haop and not guard_hold.down_since(project)
@@ -48,11 +54,12 @@ def repair(project: Project) -> None:
                 "to a folder of yours on the same one, or run haop down first"
             )
         private_folder.move(project.root, move.parent)
+        _LOG.warning("haop's passwords and keys are now %s; %s", move.summary, _AFTERWARDS)
     recovery_copies.move_out(copies, visible)
 
 
-def _examine(project: Project) -> tuple[list[VisibleFolder], list[Path]]:
-    visible, env = exposure.visible_folders(project.root.parent, exposure.compose_of(project)), {}
+def _copies(project: Project, visible: Sequence[VisibleFolder]) -> list[Path]:
+    env = {}
     with suppress(BadConfiguration):  # another finding reports a missing .env
         env = env_file.values(project.text(ENV))
-    return visible, recovery_copies.beside(project.root, visible, env)
+    return recovery_copies.beside(project.root, visible, env)

@@ -66,8 +66,19 @@ def visible_folders(folder: Path, known: ComposeProject | None) -> list[VisibleF
 
 def application_folders(root: Path, known: ComposeProject | None) -> list[Path]:
     """Return haop's project folder `root`, the Compose folder, and all folders that the application sees."""
-    compose_folder = [Path(os.path.realpath(known.folder))] if known else []
-    return [root, *compose_folder, *(visible.path for visible in visible_folders(root.parent, known))]
+    folders = (*compose_folders(root.parent, known), *visible_folders(root.parent, known))
+    return [root, *(folder.path for folder in folders)]
+
+
+def compose_folders(folder: Path, known: ComposeProject | None) -> list[VisibleFolder]:
+    """Return the folders of the application's Compose project; the arguments are those of `visible_folders`."""
+    paths = (Path(project.folder).resolve() for project in _projects(folder, known))
+    return [VisibleFolder(path, "the Compose folder") for path in paths if not _SYSTEM.is_relative_to(path)]
+
+
+def visible_to(project: Project) -> list[VisibleFolder]:
+    """Return the build contexts and the bind mounts of the application around an existing project."""
+    return visible_folders(project.root.parent, compose_of(project))
 
 
 def showing(visible: Sequence[VisibleFolder], files: Iterable[Path]) -> VisibleFolder | None:

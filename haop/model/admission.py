@@ -8,6 +8,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 
+from haop.model.config import hba
 from haop.model.config.hosts import HostsSpec, is_address
 
 FILE = "admitted.json"
@@ -66,7 +67,7 @@ def without_revoked(admitted: Admitted, mark: str) -> Admitted:
     return {key: entry for key, entry in admitted.items() if key.startswith(HOST_PREFIX) or entry.mark == mark}
 
 
-def hba_lines(admitted: Admitted, hosts_spec: HostsSpec) -> list[str]:
+def hba_lines(admitted: Admitted, hosts_spec: HostsSpec, rules: hba.Rules = hba.OPEN) -> list[str]:
     """Return the lines of `pg_hba.conf` that admit the allowlist's networks.
 
     Operators may replicate: `haop move` copies a cluster through their machine.
@@ -77,17 +78,18 @@ def hba_lines(admitted: Admitted, hosts_spec: HostsSpec) -> list[str]:
         *configured_networks(hosts_spec)
     }
     return [
-        f"hostssl {database} all {network} scram-sha-256{_MARKER_COMMENT}"
-        for network in sorted(networks)
-        for database in ("all", "replication")
+        " ".join(line) + _MARKER_COMMENT for network in sorted(networks) for line in rules.lines("hostssl", network)
     ]
 
 
-def apply_to_patroni_config(settings: str, admitted: Admitted, hosts_spec: HostsSpec) -> str:
+def apply_to_patroni_config(
+    settings: str, admitted: Admitted, hosts_spec: HostsSpec, rules: hba.Rules = hba.OPEN
+) -> str:
     """Return the text of a `patroni.yml` with its allowlist replaced by `admitted`."""
     document = json.loads(settings)
     server = document["postgresql"]
-    lines = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)] + hba_lines(admitted, hosts_spec)
+    lines = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)]
+    lines += hba_lines(admitted, hosts_spec, rules)
     # The first line that matches decides, and an admitted address needs no certificate.
     server["pg_hba"] = sorted(lines, key=lambda line: "clientcert" in line)
     return json.dumps(document, indent=1)

@@ -25,6 +25,7 @@ from haop.core.project import CONFIG, ENV, differences, env_file, load_folder, l
 from haop.core.state.records.begun_restore import BEGUN_RESTORE
 from haop.core.state.records.runtimes import SERVICE_SECRETS
 from haop.errors import HaopError, Refused
+from haop.model.config import secret_settings
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
@@ -208,10 +209,11 @@ def _files(source: Cluster, folder: Path, request: CopyRequest) -> dict[str, str
     parameters |= _without_jobs(parameters.get("shared_preload_libraries", ""))
     compose = replace(spec.compose, image=request.image, platform=old.compose.platform)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
-    spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
+    spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles, hba=old.hba)
     files = rendering.project_files(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
+    carried = {*_ROLES, *secret_settings.keys(parameters).values()}
     files[ENV] = env_file.with_values(
-        files[ENV], {key: name for key, name in source.secrets.values.items() if key in _ROLES}
+        files[ENV], {key: value for key, value in source.secrets.values.items() if key in carried}
     )
     if old.local.user and runtime == "local":
         files[CONFIG] = toml_text.with_table(files[CONFIG], "local", {"user": old.local.user})

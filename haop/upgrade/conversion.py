@@ -36,7 +36,7 @@ class Conversion:
     node: str
     source: Source
     target: Target
-    indexes: Sequence[Dependent] = ()  # to rebuild after pg_upgrade
+    stale: Sequence[Dependent] = ()  # to compute again after pg_upgrade
 
     def prepare(self) -> Offer:
         """Create the empty cluster of the new version, and ask what it has."""
@@ -75,12 +75,13 @@ class Conversion:
     @property
     def _environment(self) -> Mapping[str, str]:
         peer, user = self.old.peer_addresses()[self.node], _quoted(self.old.secrets.replication_user, "\\'")
-        indexes: dict[int, list[int]] = {}
-        for index in self.indexes:
-            indexes.setdefault(index.database_oid, []).append(index.oid)
+        stale: dict[int, list[tuple[int, int]]] = {}
+        for dependent in self.stale:
+            stale.setdefault(dependent.database_oid, []).append((dependent.oid, dependent.attribute))
         return {
             "HAOP_OPTIONS": session.libpq_options(session.restore_settings(self.old.project.spec.postgres)),
-            "HAOP_INDEXES": json.dumps(indexes, separators=(",", ":")) if indexes else "",
+            "HAOP_STALE": json.dumps(stale, separators=(",", ":")) if stale else "",
+            "HAOP_REFRESH": query("upgrade/refresh"),
             "HAOP_CONTENTS": query("upgrade/contents"),
             "HAOP_CTYPE": self.target.ctype or "",
             "HAOP_SUPERUSER": self.source.superuser,

@@ -4,6 +4,7 @@ The plan comes from what the nodes run and from the collation versions in the ca
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
 from haop.clients.docker import base_image
@@ -19,6 +20,7 @@ from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import format_version
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, records
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
@@ -109,8 +111,8 @@ class Plan:
         for database, index in self.indexes:
             yield f"rebuild the index {index} of the database {database}"
         if self.indexes:
-            yield "until its rebuild an index may miss rows or accept duplicates; during it, its table's queries wait"
-            yield "to be safe from that, stop the application first"
+            yield "until its rebuild no query uses such an index; if it is unique, INSERT and UPDATE fail in its table"
+            yield "during the rebuild, its table's queries wait"
         if self.outdated and (follower := pairing.follower_of(self.new.project.records)):
             yield f"the follower {follower} keeps its programs until you run haop follow there"
         yield from self.warnings
@@ -211,7 +213,8 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
             tag.machine.tag(tag.image, tag.name)
         config_file.save_edits(project)  # a repeated command takes the programs from there
         new.runtime.follow_tag()
-        _roll(found, progress)
+        with _indexes_suspended(found, progress):
+            _roll(found, progress)
         _rebuild(found, progress)
         outcome.detail += f"; rebuilt {len(found.indexes)} indexes" if found.indexes else ""
         records.write_minor(project, None)
@@ -277,6 +280,36 @@ def _build(cluster: Cluster, node: str, new: Build, base: base_image.ImageHistor
     return Build(number, description, bindir, image)
 
 
+@contextmanager
+def _indexes_suspended(found: Plan, progress: Progress) -> Iterator[None]:
+    """Suspend the indexes to rebuild. If the block fails before the primary has new programs, they serve again."""
+    suspensions = [
+        collations.suspension(found.new, database, uses)
+        for database, uses in found.by_database.items()
+        if collations.indexes(uses)
+    ]
+    try:
+        for suspension in suspensions:
+            with progress.step(f"take the indexes of {suspension.database} out of service"):
+                databases.execute(found.new, suspension.database, *suspension.begin)
+        yield
+    except BaseException:
+        with tolerated("indexes stay out of service until haop upgrade has ended"):
+            if suspensions and _has_former_primary(found):
+                for suspension in suspensions:
+                    databases.execute(found.new, suspension.database, *suspension.undo)
+        raise
+
+
+def _has_former_primary(found: Plan) -> bool:
+    """Return whether the plan's primary still is the primary, and has not been restarted with other programs."""
+    primary = found.new.engine.observe().primary
+    if not primary or primary.name != found.primary:
+        return False
+    former = found.outdated.get(found.primary, found.build)
+    return _build(found.new, found.primary, found.build, found.base) == former
+
+
 def _roll(found: Plan, progress: Progress) -> None:
     new = found.new
     try:
@@ -315,6 +348,5 @@ def _rebuild(found: Plan, progress: Progress) -> None:
     if failures:
         raise HaopError(
             f"the nodes run PostgreSQL {found.build}, but indexes are not rebuilt: {'; '.join(failures)}",
-            hint="correct that (to find duplicates, first SET enable_indexscan = off; SET enable_bitmapscan = off); "
-            "then: haop upgrade",
+            hint="correct that, as by deleting the duplicates; then: haop upgrade",
         )

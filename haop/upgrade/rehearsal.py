@@ -72,14 +72,15 @@ class Plan:
             yield f"extensions with a newer version: {', '.join(self.extensions)}"
         if ctype := conversion.target.ctype:
             yield f"LC_CTYPE becomes {ctype} in the databases {', '.join(conversion.source.ascii_ctype)}"
-        for index in conversion.indexes:
-            yield f"while writes are stopped, rebuild {index}: {index.why}"
+        for dependent in conversion.stale:
+            yield f"while writes are stopped, rebuild {dependent}: {dependent.why}"
         for title in self.computed:
             yield f"computed again, with the settings of the cluster and its database: {title}"
         yield from self.warnings
 
     def document(self) -> dict[str, object]:
         """Return the plan as `--json` prints it."""
+        indexes = [dependent for dependent in self.conversion.stale if dependent.kind == "index"]
         return {
             "to": self.conversion.new.project.spec.postgres,
             "method": "dump" if self.conversion.target.by_dump else "link",
@@ -89,8 +90,8 @@ class Plan:
             "commits_wait": self.commits_wait,
             "disk_bytes": self.disk_bytes,
             "extensions": [*self.extensions],
-            "indexes": [{"database": each.database, "name": each.name} for each in self.conversion.indexes],
-            "computed": [*self.computed],
+            "indexes": [{"database": each.database, "name": each.name} for each in indexes],
+            "computed": [*self.computed, *(str(other) for other in self.conversion.stale if other not in indexes)],
             "warnings": [*self.warnings],
         }
 
@@ -114,8 +115,8 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     source = databases.examine_primary(old)
     _require_convertible(old, new, source, target)
     dependents = _dependents(old, target, progress)
-    indexes = [each for each in dependents if each.kind == "index" and not by_dump]
-    conversion = Conversion(old=old, new=new, node=node, source=source, target=target, indexes=indexes)
+    refreshed = [each for each in dependents if each.is_refreshable and not by_dump]
+    conversion = Conversion(old=old, new=new, node=node, source=source, target=target, stale=refreshed)
     disk_bytes = _require_disk(conversion)
     try:
         with progress.step(f"examine PostgreSQL {after.postgres}"):
@@ -129,11 +130,10 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
         conversion.discard()
     computed = stored_results.computed_again(old) if by_dump else []
     newer = ((name, version, offer.extensions[name]) for name, version in sorted(source.extensions))
-    recomputed = {"index", *(("generated column", "materialised view", "partition key of") if by_dump else ())}
     stale = [
         f"{each} keeps its old values, but {each.why}; afterwards: {each.remedy}"
         for each in dependents
-        if each.kind not in recomputed
+        if not (each.is_refreshable or (by_dump and each.kind == "partition key of"))
     ]
     stale += [f"the restored dump has other values in {title}" for title in sorted(differing)]
     return Plan(
@@ -149,7 +149,7 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
 
 
 def refreshed_conversion(conversion: Conversion, progress: Progress) -> Conversion:
-    """Return the conversion with the current primary and indexes; the guard may have acted since the rehearsal.
+    """Return the conversion with the current primary and stale objects; the guard may have acted since the rehearsal.
 
     Raises:
         Refused: a node does not stream, or a command was interrupted.
@@ -159,9 +159,7 @@ def refreshed_conversion(conversion: Conversion, progress: Progress) -> Conversi
         with suppress(DeadlineExceeded):
             wait_until(lambda: _is_whole(old), deadline=_REJOIN_SECONDS, pause=0.2, waiting_for="the standbys")
     found = [] if conversion.target.by_dump else _dependents(old, conversion.target, progress)
-    return replace(
-        conversion, node=require_healthy_primary(old), indexes=[each for each in found if each.kind == "index"]
-    )
+    return replace(conversion, node=require_healthy_primary(old), stale=[each for each in found if each.is_refreshable])
 
 
 def _is_whole(cluster: Cluster) -> bool:

@@ -34,19 +34,22 @@ class Dependent:
     name: str
     why: str
     table: str
-    source: str | None  # a column from which a generated one is computed
+    attribute: int  # the number of a column; else 0
 
     def __str__(self) -> str:
         return f"the {self.kind} {self.name} of the database {self.database}"
 
     @property
+    def is_refreshable(self) -> bool:
+        """Whether PostgreSQL knows how its values are computed, so that an upgrade can compute them again."""
+        return self.kind in {"index", "generated column", "materialised view"}
+
+    @property
     def remedy(self) -> str:
-        """The advice for bringing a stale object up to date, unless it is an index."""
-        return {
-            "generated column": f"UPDATE {self.table} SET {self.source} = {self.source}",  # noqa: S608 - only shown
-            "materialised view": f"REFRESH MATERIALIZED VIEW {self.name}",
-            "column": "compute it again, as your application or its trigger does",
-        }.get(self.kind, "check that its rows are in the right partitions")
+        """The advice for bringing an object up to date that is not refreshable."""
+        if self.kind == "column":
+            return "compute it again, as your application or its trigger does"
+        return "check that its rows are in the right partitions"
 
 
 def dependents(cluster: Cluster, version: int, *, has_other_ctype: bool = False) -> list[Dependent]:
@@ -71,9 +74,9 @@ def _in_database(
             continue
         searches = TEXT_SEARCH.functions if change.uses_dictionary and has_unaccent else ()
         parameters = {"functions": [*change.functions, *searches], "classes": [*change.classes]}
-        for kind, oid, name, table, source in link.execute(query("upgrade/dependents"), parameters).fetchall():
+        for kind, oid, name, table, attribute in link.execute(query("upgrade/dependents"), parameters).fetchall():
             if not change.characters or databases.run(link, _HAS_CHARACTERS.format(table, change.characters)):
-                yield Dependent(database, database_oid, kind, oid, name, change.what, table, source)
+                yield Dependent(database, database_oid, kind, oid, name, change.what, table, attribute)
 
 
 def computed_again(cluster: Cluster) -> list[str]:

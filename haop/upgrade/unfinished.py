@@ -11,8 +11,10 @@ from haop.upgrade import records
 def unfinished(project: Project) -> Iterator[Unfinished]:
     if (left := records.read_minor(project)) is not None:
         names = ", ".join(sorted({name for name, _ in left}))
-        message = "a minor upgrade is not complete" + (f": indexes on text may be wrong in {names}" if left else "")
-        yield Unfinished(_running(project, "a minor upgrade") or _interrupted(message, records.MINOR_REMEDY))
+        unused = f": indexes on text may be out of service in {names}, and their tables may reject writes"
+        message = "a minor upgrade is not complete" + (unused if left else "")
+        severity = Severity.ERROR if left else Severity.WARNING
+        yield Unfinished(_running(project, "a minor upgrade") or _interrupted(message, records.MINOR_REMEDY, severity))
     if not (begun := records.read(project)):
         return
     if begun.is_settled:

@@ -20,7 +20,7 @@ by_link() {
     if as_postgres env PGOPTIONS="$HAOP_OPTIONS" "${bin}pg_upgrade" --link --no-sync --jobs "$(getconf _NPROCESSORS_ONLN || echo 1)" -U "$HAOP_SUPERUSER" \
         --socketdir "$private" -b "$(readlink "$work/bin")" -d "$old" -D "$new" >"$private/output" 2>&1; then
         served='' also_served=''
-        rebuild_indexes
+        refresh_stale
         return
     fi
     {
@@ -39,15 +39,14 @@ by_link() {
     fail 'pg_upgrade fails' "$private/why"
 }
 
-# Before any client connects: until its rebuild, an index may miss rows.
-rebuild_indexes() {
-    if [ -z "$HAOP_INDEXES" ]; then return; fi
-    progress 'rebuild indexes'
+# Before any client connects: until then, a search may miss rows.
+refresh_stale() {
+    if [ -z "$HAOP_STALE" ]; then return; fi
+    progress 'rebuild indexes, generated columns and materialised views'
     start_server "$new" "PostgreSQL $major does not start"
-    printf '%s\n' "SELECT format('REINDEX INDEX %s', oid::regclass) FROM pg_class WHERE oid IN (" \
-        "SELECT jsonb_array_elements_text('$HAOP_INDEXES'::jsonb -> oid::text)::oid FROM pg_database WHERE datname = current_database())" \
-        '\gexec' >"$private/rebuild.sql"
-    in_each_database in_new -f "$private/rebuild.sql" >/dev/null 2>"$private/why" || fail_in_server 'an index cannot be rebuilt'
+    printf '%s\n' "\\set stale '$HAOP_STALE'" "$HAOP_REFRESH" >"$private/refresh.sql"
+    in_each_database in_new -f "$private/refresh.sql" >/dev/null 2>"$private/why" ||
+        fail_in_server 'an index, a generated column or a materialised view cannot be rebuilt'
     stop_server
 }
 

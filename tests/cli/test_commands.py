@@ -37,7 +37,7 @@ ESCAPE = "\x1b"
 SPEC_KEYS = {
     "endpoint": {"port", "replica_port", "listen", "allow", "enabled"},
     "cluster": {"name", "postgres", "runtime", "engine", "durability", "sync_strict", "environment"},
-    "database": {"name", "owner", "require_tls", "extensions"},
+    "database": {"name", "owner", "require_tls", "extensions", "hba"},
     "databases": {"name", "owner", "extensions"},
     "roles": {"name"},
     "nodes": {"name", "port"},

@@ -191,8 +191,8 @@ def _backups() -> Documents:
 
 
 def _upgrade() -> Documents:
-    index = SimpleNamespace(database="shop", name="orders_name", why="its collation changes")
-    conversion = Mock(old=CLUSTER, new=CLUSTER, indexes=[index])
+    index = SimpleNamespace(database="shop", name="orders_name", kind="index", why="its collation changes")
+    conversion = Mock(old=CLUSTER, new=CLUSTER, stale=[index])
     lists = dict.fromkeys(("extensions", "computed", "stale", "warnings"), ())
     rehearsed = rehearsal.Plan(conversion=conversion, outage_seconds=4, clone_seconds=9, disk_bytes=2**30, **lists)
     done = Mock(cluster=CLUSTER, assessment=SEEN, outage_seconds=4, warnings=())

@@ -200,7 +200,6 @@ def test_passwords_are_kept_or_generated_per_role(
         ({}, {"hba_trust_lines": ((128, "host all all all trust"),)}, ["shop"], "trust"),
         ({}, {}, ["shop"], "unknown-password"),
         ({"mounts": (Mount("a" * 64, SERVER.data, anonymous=True),)}, {}, [], "unnamed-volume"),
-        ({"is_public": True}, {"hba_restricts": True}, [], "hba-restricts"),
     ],
 )
 def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):

@@ -35,7 +35,7 @@ LONG = replace(
     is_public=True,
     memory=2**30,
 )
-TUNED = replace(SERVER, settings={"synchronous_commit": "off", "work_mem": "8MB"}, rules=("host all all all md5",))
+TUNED = replace(SERVER, settings={"synchronous_commit": "off", "work_mem": "8MB"}, tls=True)
 BRIEFS = {note.code: note.brief for note in catalogue.adoption_remarks("notes") if note.brief}
 
 

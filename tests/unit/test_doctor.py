@@ -411,6 +411,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "steps/adoption/findings.py",
         "steps/adoption/unfinished.py",
         "steps/drift/findings.py",
+        "application/exposed_backups.py",
         "application/exposed_secrets.py",
         "core/operations/desired_configuration.py",
         "steps/follow/application/coverage.py",

@@ -56,6 +56,7 @@ KEYS = [
     ("compose.platform", "linux/amd64", BOTH, COMPOSE, HOSTS),
     ("compose.shm_size", "1g", MOVE, COMPOSE, HOSTS),
     ("database.extensions", ["citext"], BOTH),
+    ("database.hba", ["host shop clerk scram-sha-256"], BOTH),
     ("database.name", "shop", BOTH),
     ("database.owner", "clerk", BOTH),
     ("database.require_tls", False, BOTH, COMPOSE),

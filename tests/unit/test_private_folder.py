@@ -5,16 +5,12 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
-from unittest.mock import MagicMock
 
 import pytest
 
 from haop.application import exposed_secrets, exposure, gitignore, mount_limits, recovery_copies
 from haop.application.compose_project import ComposeProject
 from haop.application.exposure import VisibleFolder
-from haop.backup.space import Estimate
-from haop.cli.output import protect
-from haop.core.operations.init import Protection
 from haop.core.project import applied, load_folder, location, private_folder, project_folder
 from haop.core.state.records.configuration import APPLIED_CONFIGURATION, PROJECT_FOLDER
 from haop.errors import BadConfiguration, Refused
@@ -278,17 +274,6 @@ def test_builds_that_no_compose_file_names(root, tmp_path, monkeypatch, file, is
     assert bool(exposure.plan_for(root, None)) is is_exposed
 
 
-@pytest.mark.parametrize(("backup", "is_noted"), [("/srv/shop/backups", True), ("/srv/shop-backups", False)])
-def test_plan_names_a_backup_folder_in_the_build_context(backup, is_noted):
-    move = exposure.Move(Path("/state"), VisibleFolder(Path("/srv/shop"), "the build context of web"))
-    planned = MagicMock(secrets=move, roles=())
-    space = Estimate(database_bytes=1, month_bytes=2, year_bytes=3, has_store=False)
-
-    lines = protect.plan(planned, Protection(backup), space, is_last=False).text
-
-    assert any("with all your data, are in the build context of web" in each for each in lines) is is_noted
-
-
 def test_new_private_folder_names_the_one_that_git_clean_has_left(root, caplog):
     former = moved(root)
     private_folder.unlink(root)
@@ -317,11 +302,12 @@ def test_copies_of_env_and_of_the_recovery_file_are_reported_and_moved(project_r
         copy.write_text("OFFSITE_STORE=s3://a/b\nOFFSITE_PASSWORD=secret\n")
     (root / ".env.mine").write_text("A=1\n")
 
-    (note,) = exposed_secrets.findings(load_folder(root))
+    visible = exposure.visible_to(load_folder(root))
+    (note,) = exposed_secrets.findings(load_folder(root), visible)
     exposed_secrets.repair(load_folder(root))
 
     assert note.message.endswith(": rec.env, whole/.env.bak, whole/notes")
-    assert [*exposed_secrets.findings(load_folder(root))] == []
+    assert [*exposed_secrets.findings(load_folder(root), visible)] == []
     assert (root / ".env.bak").read_text() == (root / ".env").read_text()
 
 

@@ -30,6 +30,8 @@ _TABLES = """SET ROLE shop; SET search_path = public;
     CREATE TABLE words (id serial PRIMARY KEY, word text UNIQUE, code text COLLATE "C" UNIQUE, doc jsonb UNIQUE);
     CREATE INDEX "Late ones" ON words (id) WHERE word > 'b';
     INSERT INTO words (word) SELECT letter || n FROM unnest('{a,B,c,D}'::text[]) letter, generate_series(1, 500) n"""
+_SUSPENDED = """SELECT indexrelid FROM pg_index WHERE NOT indisvalid
+    UNION ALL SELECT oid FROM pg_constraint WHERE NOT convalidated"""
 _AFFECTED = ["public.words_doc_key", "public.words_word_key", 'public."Late ones"']
 
 
@@ -129,7 +131,7 @@ def assert_sorted(cluster):
     for index in _AFFECTED:
         sql(cluster, f"SELECT public.bt_index_check('{index}'::regclass, true)")
     stale = "SELECT datname FROM pg_database WHERE datcollversion <> pg_database_collation_actual_version(oid)"
-    assert sql(cluster, stale) == []
+    assert (sql(cluster, stale), sql(cluster, _SUSPENDED)) == ([], [])
 
 
 def test_floating_tag_with_another_order_forgets_no_index(registry, floating):
@@ -146,6 +148,9 @@ def test_floating_tag_with_another_order_forgets_no_index(registry, floating):
     assert "public.words_word_key" in haop(cluster, "upgrade", code=2).stderr  # nobody agrees
     assert (image_id(registry.tag), starts(cluster)) == (registry.old, before)
 
+    haop(cluster, "upgrade", "--yes", code=1, interrupt=("fail", "restart db2"))
+    assert sql(cluster, _SUSPENDED) == []
+
     with writing(cluster) as ledger:
         haop(cluster, "upgrade", "--yes", code=-9, interrupt=("kill", "rebuild the indexes"))
         ledger.await_write()
@@ -153,10 +158,21 @@ def test_floating_tag_with_another_order_forgets_no_index(registry, floating):
     assert [*images(cluster), image_id(registry.tag)] == [registry.new] * 3
     assert "upgrade-interrupted" in findings(cluster)
     assert "not complete" in haop(cluster, "upgrade", "--to", "18", "--yes", code=2).stderr
-    # The wrong index does not find every word, and so accepts some a second time.
-    added = "INSERT INTO public.words (word) SELECT word FROM public.words ON CONFLICT DO NOTHING RETURNING id"
-    duplicates = sql(cluster, added)
-    assert duplicates
+    # The wrong index would miss words, and so accept them a second time.
+    found = """SELECT count(*) FROM public.words AS wanted
+        WHERE EXISTS (SELECT FROM public.words WHERE word = wanted.word OFFSET 0)"""
+    assert on_each(cluster, found) == [[(2000,)]] * 2
+    added = "INSERT INTO public.words (word) SELECT word FROM public.words ON CONFLICT DO NOTHING"
+    with pytest.raises(Exception, match="haop_upgrade_is_rebuilding_an_index"):
+        sql(cluster, added)
+
+    # A duplicate from earlier damage keeps one index from being rebuilt.
+    sql(cluster, "UPDATE pg_index SET indisunique = false WHERE indexrelid = 'public.words_word_key'::regclass")
+    ((constraint,),) = sql(cluster, "SELECT conname FROM pg_constraint WHERE conname ~ '^haop_upgrade'")
+    sql(
+        cluster, f"ALTER TABLE public.words DROP CONSTRAINT {constraint}; INSERT INTO public.words (word) VALUES ('a1')"
+    )
+    sql(cluster, "UPDATE pg_index SET indisunique = true WHERE indexrelid = 'public.words_word_key'::regclass")
     before = starts(cluster)
     assert "words_word_key" in haop(cluster, "upgrade", "--yes", code=1).stderr.rpartition("not rebuilt")[2]
     assert starts(cluster) == before

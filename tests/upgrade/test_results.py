@@ -22,7 +22,8 @@ PEOPLE = """CREATE EXTENSION pg_trgm; CREATE EXTENSION unaccent;
     CREATE INDEX names ON people (name);
     ALTER TABLE people ADD stored tsvector GENERATED ALWAYS AS (to_tsvector('simple', name)) STORED,
         ADD filled tsvector;
-    UPDATE people SET filled = stored;
+    UPDATE people SET filled = stored; ALTER TABLE people OWNER TO shop;
+    CREATE MATERIALIZED VIEW copied AS SELECT name, stored FROM people;
     CREATE TABLE rare AS SELECT 'ɤ' AS line; CREATE INDEX raised ON rare (upper(line))"""
 LETTERS = """SELECT c, lower(c), upper(c), c ~ '[[:alpha:]]', c ~ '[[:lower:]]', c ~ '[[:upper:]]'
     FROM generate_series(128, 55295) AS n, chr(n) AS c WHERE unicode_assigned(c)"""
@@ -66,7 +67,7 @@ def stale(cluster):
     return json.dumps([each for each in checks if each["code"] == "search-stale" and each["outcome"] != "passed"])
 
 
-def test_indexes_are_rebuilt_and_stored_columns_are_named(shop, runtime):
+def test_indexes_generated_columns_and_views_are_rebuilt_and_other_columns_are_named(shop, runtime):
     sql(shop, "GRANT SELECT ON people TO shop")
     assert (found(shop), stale(shop)) == ([50] * 4, "[]")
     letters = {*sql(shop, LETTERS, "postgres")}
@@ -76,9 +77,12 @@ def test_indexes_are_rebuilt_and_stored_columns_are_named(shop, runtime):
     assert found(shop) == [50] * 4
     warnings = " ".join(done["warnings"])
     assert "the column public.people.filled" in warnings
-    assert "afterwards: UPDATE public.people SET name = name" in warnings
+    assert "people.stored" not in warnings
+    for relation in ("people", "copied"):
+        search = f"SELECT count(*) FROM public.{relation} WHERE stored @@ plainto_tsquery('simple', 'Ángela')"
+        assert sql(shop, search) == [(50,)]
     reported = stale(shop)
-    assert ("people.stored" in reported, "people.filled" in reported, "the index" in reported) == (True, True, False)
+    assert ("people.stored" in reported, "people.filled" in reported, "the index" in reported) == (False, True, False)
 
     # The table of versions lists every letter that the new version treats differently.
     listed = "".join(change.characters for each in VERSIONS.values() for change in each.changes)
@@ -96,6 +100,7 @@ def test_doctor_finds_the_indexes_that_an_earlier_upgrade_has_left(shop, runtime
     reported = stale(shop)
     assert all(f"REINDEX INDEX public.{name}" in reported for name in ("words", "stems", "trigrams")), reported
     sql(shop, "REINDEX TABLE people; UPDATE people SET name = name; UPDATE people SET filled = stored")
+    sql(shop, "REFRESH MATERIALIZED VIEW copied")
     assert stale(shop) == "[]"
 
 
@@ -116,6 +121,7 @@ def test_dump_computes_with_the_settings_of_the_cluster_and_names_what_differs(s
     assert "the materialised view public.days of the database shop" in done["plan"]["computed"]
     assert sorted(each.partition(" values in ")[2] for each in done["warnings"] if "other values" in each) == [
         "the materialised view public.chance of the database shop",
+        "the materialised view public.copied of the database shop",
         "the table public.people of the database shop",
     ]
     upgrade(shop, "--back")

@@ -225,6 +225,7 @@ def _with_new_protection(
     store: OffsiteSetup, root: Path, plan: AdoptionPlan, backup: str | None, *, no_backup: bool
 ) -> AdoptionPlan:
     """Return the plan of a container that is not protected, with its backups, its store and its alerts."""
+    from haop.application import exposed_backups
     from haop.application.exposure import application_folders
     from haop.backup.store.setup import Owner
     from haop.steps.adoption import plan as planning
@@ -238,6 +239,7 @@ def _with_new_protection(
     else:
         default = protection_options.default_folder(plan.spec.name, application_folders(root, container.project))
         repository = protection_options.choose_folder(backup, default, store.base, root, may_ask=store.asks)
+        exposed_backups.require_outside(str(repository), root, container.project)
         store.test_for_container(container, Owner(identifier=lambda: planning.system_identifier(plan)))
         store.files.choose(application, str(repository), container.image)
         protection = store.new_protection(repository, container, plan.database_bytes)

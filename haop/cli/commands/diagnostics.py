@@ -126,7 +126,8 @@ def doctor(
     --fix changes only the following, and records each change in haop events:
       file modes of .env and of secrets; missing lines in .gitignore; an outdated stack/ without manual edits;
       the restart policy of a fenced container; missing slots; slots that belong to no node (asks, or --yes);
-      etcd's NOSPACE alarm; secrets in a build context or a mount of the application (moved, and linked)
+      etcd's NOSPACE alarm; secrets in a build context or a mount of the application (moved, and linked);
+      backups in a build context or the Compose folder (the same; the backup services restart)
 
     \b
     Exit codes: 0 no errors, 3 errors, 4 no primary or two primaries, 5 no errors, but a check failed to run.

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import typer
 
+from haop.application import exposed_backups, exposure
 from haop.backup import disk
 from haop.backup.store.setup import Owner
 from haop.backup.store_hint import store_hint
@@ -44,8 +45,9 @@ def create(
     elif options.hosts:
         protection = protection_options.on_hosts(backup, name)
     else:
-        default = protection_options.default_folder(name, [root])
+        default = protection_options.default_folder(name, exposure.application_folders(root, None))
         repository = protection_options.choose_folder(backup, default, base, root, may_ask=True)
+        exposed_backups.require_outside(str(repository), root, None)
         data = disk.docker_root() if init.runs_in_containers(options) else root
         protection = protection_options.in_folder(repository, data, _NEW_DATABASE_BYTES)
     options = replace(options, protection=store.with_alerts(protection))

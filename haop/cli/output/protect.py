@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
-from pathlib import Path
 
 from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite, archive_with_files
@@ -55,8 +54,6 @@ def _plan_lines(planned: Plan, protection: Protection, space: Estimate, *, is_de
     yield f"  folder    {planned.root}"
     if planned.secrets:
         yield f"  secrets   {planned.secrets.summary}"
-        if protection.backup and Path(protection.backup).is_relative_to(planned.secrets.cause.path):
-            yield f"note: the backups, with all your data, are in {planned.secrets.cause.name}; choose another --backup"
     if facts.edited:
         yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
     if facts.can_add_rules and not facts.keeps_rules:

@@ -179,7 +179,9 @@ class Cluster:
     def _common(self) -> Mapping[str, str]:
         from haop.core.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-        return rendering.stack_files(self.project.spec, self.peer_addresses(), self.runtime.networks)
+        return rendering.stack_files(
+            self.project.spec, self.peer_addresses(), self.runtime.networks, self.secrets.own_roles
+        )
 
     def peer_addresses(self) -> Mapping[str, Endpoint]:
         """Return the address at which other nodes reach each node, and the source cluster of a move."""

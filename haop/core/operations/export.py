@@ -8,6 +8,7 @@ from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
 from haop.core.project import rendering
 from haop.errors import NoPrimary, Refused
+from haop.model.config import secret_settings
 from haop.model.config.spec import Durability, node_image
 
 _GIB = 2**30
@@ -43,7 +44,7 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
         data = replication.total_database_bytes(connection)
     given = dict(spec.parameters)
     libraries = given.pop(_LIBRARIES, "").split(",")
-    fixed = sorted(filter(_FIXED.match, given))
+    fixed = sorted({*filter(_FIXED.match, given), *secret_settings.keys(given)})
     return rendering.cnpg_manifest(
         {
             "name": spec.name,

@@ -6,10 +6,11 @@ from pathlib import Path
 from typing import Self
 
 from haop.errors import BadConfiguration
-from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
+from haop.model.authentication import ADMIN, ADMIN_KEY, EXPORTER, POOLER, derived_password
 from haop.model.config.table import did_you_mean
 
 OF_MANAGED_NODES = ("postgres_password", "database_password", "rewind_user", "rewind_password")  # fields of `Secrets`
+_READER = "haop_reader"
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
 
@@ -40,9 +41,14 @@ class Secrets:
         return self.values.get(ADMIN_KEY) or self.postgres_password
 
     @property
+    def own_roles(self) -> tuple[str, ...]:
+        """The roles that haop and its services log in as."""
+        return self.admin_user, self.replication_user, self.rewind_user, self.monitor_user, _READER, POOLER, EXPORTER
+
+    @property
     def reader_password(self) -> str:
         """The password of haop_reader, which only haop uses. Derived from the superuser's, so it is not stored."""
-        return derived_password(self.admin_password, "haop_reader")
+        return derived_password(self.admin_password, _READER)
 
     @classmethod
     def from_environment(

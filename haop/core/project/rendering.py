@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING
 from haop.core.project import Project, template_values
 from haop.core.project.names import ENDPOINT_CLIENT
 from haop.core.state import directory
+from haop.errors import BadConfiguration
 from haop.features import sidecar_kinds
 from haop.model import settings
+from haop.model.config import hba, secret_settings
 from haop.model.config.sections import OWN_PARAMETERS, image_layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.sizing import Machine, settings_for_machine
@@ -42,13 +44,16 @@ def initdb_locale_options(postgres: int) -> str:
     return f"{_BUILTIN_PROVIDER} {_LOCALE}" if VERSIONS[postgres].builtin_locale else _LOCALE
 
 
-def stack_files(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
+def stack_files(
+    spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str], own_roles: Sequence[str] = ()
+) -> dict[str, str]:
     """Render the files of `stack/` that every runtime needs, and return their texts by file name.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
         endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
+        own_roles: haop's roles, which `database.hba` does not restrict.
     """
     sidecar_values = {
         key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()
@@ -59,11 +64,30 @@ def stack_files(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: 
         return of_sidecars
     return {
         "node.sh": _render("node.sh", _node_script_values(spec, endpoints)),
-        "pg_hba.conf": _render("pg_hba.conf", _pg_hba_values(spec, networks)),
+        "pg_hba.conf": _render("pg_hba.conf", _pg_hba_values(spec, networks, own_roles)),
         "postgresql.conf": _render("postgresql.conf", _postgresql_conf_values(spec)),
         **of_sidecars,
         **_render_all(["adopted.sh"] if spec.application.volumes else [], _adopted_script_values(spec)),
     }
+
+
+def secret_settings_files(spec: ClusterSpec, env: Mapping[str, str]) -> dict[str, str]:
+    """Return the secret file of a node with the settings whose values are in `.env`, by its name; or no file.
+
+    Raises:
+        BadConfiguration: `.env` has no usable value for one of them, or the nodes are not containers.
+    """
+    lines = []
+    for name, key in secret_settings.keys(spec.parameters).items():
+        if not spec.deployment.in_containers:
+            problem = f"postgres.parameters.{name}: only nodes in containers take a value from .env"
+            raise BadConfiguration(problem, hint="write the value into haop.toml")
+        if key not in env or "\n" in env[key]:
+            problem = f"postgres.parameters.{name} needs the key {key} in .env, with one line as its value"
+            raise BadConfiguration(problem, hint="add that key; or remove the setting from haop.toml")
+        value = env[key].replace("\\", "\\\\").replace("'", "''")
+        lines.append(f"{name} = '{value}'\n")
+    return {secret_settings.FILE: "".join(lines)} if lines else {}
 
 
 def compose_files(
@@ -202,6 +226,7 @@ def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str
         machine=machine,
         size=size,
         require_tls=spec.require_tls,
+        hba=spec.hba,
         places=spec.hosts,
         endpoint=spec.endpoint,
         sync_strict=spec.sync_strict,
@@ -301,15 +326,18 @@ def _adopted_script_values(spec: ClusterSpec) -> template_values.AdoptedScript:
         adopted_service=spec.application.service or "",
         mount=image_layout(spec.postgres).mount,
         data=image_layout(spec.postgres, adopted=True).data,
-        parameters=spec.parameters,
+        parameters=secret_settings.in_clear(spec.parameters),
+        secret_file=_secret_settings_file(spec),
     )
 
 
-def _pg_hba_values(spec: ClusterSpec, networks: Sequence[str]) -> template_values.PgHba:
+def _pg_hba_values(spec: ClusterSpec, networks: Sequence[str], own_roles: Sequence[str]) -> template_values.PgHba:
+    host, rules = "hostssl" if spec.require_tls or spec.hosts else "host", hba.Rules(spec.hba, own_roles)
     return template_values.PgHba(
         cluster=spec.name,
-        host="hostssl" if spec.require_tls or spec.hosts else "host",
+        host=host,
         networks=networks,
+        lines=[line for network in networks for line in rules.lines(host, network)],
         patroni=bool(spec.hosts),
     )
 
@@ -322,11 +350,18 @@ def _postgresql_conf_values(spec: ClusterSpec) -> template_values.PostgresqlConf
         container=spec.deployment.in_containers,
         linux=_runs_on_linux(spec),
         most_nodes=NODES_AT_MOST,
-        parameters=spec.parameters,
+        parameters=secret_settings.in_clear(spec.parameters),
+        secret_file=_secret_settings_file(spec),
         sizing={name: value for name, value in spec.sizing.items() if name not in spec.parameters},
         copies_slots=spec.copies_slots,
         strict=strict if spec.sync_strict else "",
     )
+
+
+def _secret_settings_file(spec: ClusterSpec) -> str:
+    """Return the path of `secret_settings_files` in a node's container; "" if there are no such settings."""
+    folder = "/etc/haop" if spec.hosts else "/run/haop/secrets"
+    return f"{folder}/{secret_settings.FILE}" if secret_settings.keys(spec.parameters) else ""
 
 
 def _new_cluster_values(spec: ClusterSpec, managed_by_patroni: Iterable[str] = ()) -> template_values.NewCluster:

@@ -19,6 +19,7 @@ class PostgresqlConf(TypedDict):
     linux: bool
     most_nodes: int
     parameters: Mapping[str, str]
+    secret_file: str  # with the further settings whose values are in .env; empty: there are none
     sizing: Mapping[str, str]  # without the settings that `parameters` has
     copies_slots: bool
     strict: str  # synchronous_standby_names with sync_strict; else empty
@@ -30,6 +31,7 @@ class PgHba(TypedDict):
     cluster: str
     host: str  # the connection type: host or hostssl
     networks: Sequence[str]
+    lines: Sequence[tuple[str, str, str, str, str]]  # the columns of each
     patroni: bool
 
 
@@ -76,6 +78,7 @@ class AdoptedScript(Script):
     mount: str
     data: str
     parameters: Mapping[str, str]
+    secret_file: str  # as for postgresql.conf
 
 
 class NewCluster(TypedDict):

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from haop.core.operations import desired_configuration
 from haop.core.project import Project
 from haop.diagnostics.doctor import fixes
 from haop.diagnostics.doctor.check import Check, CheckOutcome, Diagnosis, Group
@@ -47,6 +48,7 @@ OF_ANY_SERVER = {
     "not-durable", "not-examined", "not-ignored", "not-in-haop-toml", "other-data", "password-committed",
     "password-differs", "program-missing", "record-damaged", "refuses-haop", "role-hindered", "role-missing",
     "secrets-exposed", "secrets-readable", "slot-growing", "port-blocked", "transaction-id-age", "up-refused",
+    "backups-exposed",
 }  # fmt: skip
 
 
@@ -124,6 +126,8 @@ def apply_fixes(
     for fix in fixes.plan(project, examination.facts):
         results.append(FixResult(fix, _outcome(project, fix, confirm)))
         report(results[-1])
+    if any(result.fix.edits_configuration for result in results):
+        project = desired_configuration.read(desired_configuration.applied_project(project.root)).project
     return (examine(project) if results else examination), results
 
 

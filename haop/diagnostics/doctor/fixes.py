@@ -4,12 +4,13 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 
-from haop.application import exposed_secrets
+from haop.application import exposed_backups, exposed_secrets
 from haop.clients.etcd import client
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
-from haop.core.operations import render
+from haop.core.operations import desired_configuration, render, up_steps
+from haop.core.operations.sidecar_restart import restart_sidecars
 from haop.core.project import ENV, Project
 from haop.core.project.audit import audited
 from haop.core.runtimes.local import preflight
@@ -19,8 +20,10 @@ from haop.diagnostics.doctor.checks.containers import is_fenced_but_restartable
 from haop.diagnostics.doctor.checks.servers import unknown_slots
 from haop.diagnostics.doctor.checks.static import owner_only
 from haop.diagnostics.doctor.facts import Facts
+from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
+from haop.system.progress import NO_PROGRESS
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +35,7 @@ class Fix:
     apply: Callable[[], None]
     node: str | None = None
     question: str | None = None  # asked first if the step cannot be undone
+    edits_configuration: bool = False
 
 
 def plan(project: Project, facts: Facts) -> tuple[Fix, ...]:
@@ -43,6 +47,7 @@ def plan(project: Project, facts: Facts) -> tuple[Fix, ...]:
         *_exposed_secrets(project, facts),
         *_etcd(project, facts),
         *(_cluster(project, facts) if facts.spec.deployment.manages_nodes else ()),
+        *_exposed_backups(project, facts),  # It is last, because it outdates `project`.
     )
 
 
@@ -109,6 +114,21 @@ def _exposed_secrets(project: Project, facts: Facts) -> Iterator[Fix]:
     if exposed_secrets.CODE in facts.finding_codes:
         title = "move haop's passwords and keys out of the application's folder, and leave links"
         yield Fix(exposed_secrets.CODE, title, lambda: exposed_secrets.repair(project))
+
+
+def _exposed_backups(project: Project, facts: Facts) -> Iterator[Fix]:
+    def move() -> None:
+        cluster = Cluster.of(desired_configuration.applied_project(project.root))
+        exposed_backups.move(cluster)
+        cluster = exposed_backups.follow_move(cluster)
+        if facts.primary:  # A stopped cluster gets the new path from its next `haop up`.
+            up_steps.run_unattended(cluster, NO_PROGRESS)
+            cluster = Cluster.of(desired_configuration.applied_project(project.root))
+            restart_sidecars(cluster, [*ReceivesWal.among(cluster.project.spec.sidecars)], NO_PROGRESS)
+
+    if exposed_backups.CODE in facts.finding_codes:
+        title = "move the backups to a folder beside the application's, and leave a link"
+        yield Fix(exposed_backups.CODE, title, move, edits_configuration=True)
 
 
 def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:

@@ -28,6 +28,7 @@ from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.endpoint import TABLE as ENDPOINT
+from haop.model.config.hba import parse_hba
 from haop.model.config.hosts import (
     NO_HOSTS,
     PROXY,
@@ -156,6 +157,7 @@ class ClusterSpec:
     databases: tuple[DatabaseSpec, ...] = ()  # further ones
     roles: tuple[str, ...] = ()  # further ones, with the owners of the further databases
     require_tls: bool = False  # of all clients
+    hba: tuple[str, ...] = ()  # who may log in to which database; empty: every role to every one
     objectives: Objectives = field(default_factory=Objectives)
     drill_every_seconds: float = 0.0  # the intended interval between drills; 0: none
     parameters: Mapping[str, str]
@@ -397,6 +399,7 @@ class ClusterSpec:
             databases=parse_databases(databases, first),
             roles=parse_roles(top.tables("roles", required=False), databases, first.owner),
             require_tls=require_tls,
+            hba=parse_hba(database) if manages_nodes else (),
             nodes=nodes,
             hosts=hosts_spec,
             objectives=Objectives.from_table(top.table("objectives", required=False)),

@@ -185,6 +185,9 @@ def _repository(given: str | None, spec: ClusterSpec, start: Path, root: Path) -
                 f"{former} has files; only if that is the lost machine's own disk, and no rehearsal's folder, it has "
                 f"the last seconds too: --backup {shlex.quote(str(former))}"
             )
+    if root.parent == start and ((spec.container and spec.container.project) or spec.application.service):
+        # The application's Compose files are restored there.
+        candidates = [candidate for candidate in candidates if not candidate.expanduser().is_relative_to(start)]
     for candidate in candidates:
         with suppress(Refused):
             if not other_machine.has_files(folder := repository_folder.check_new(start, str(candidate), root)):

@@ -80,6 +80,8 @@ def temporary_loader(
         link.execute(sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}").format(role, scram.verifier(password)))
         link.execute(sql.SQL(_ON_THIS_DATABASE.format("GRANT CONNECT, CREATE", "TO")).format(role=role))
         if group:
+            if not link.execute("SELECT FROM pg_roles WHERE rolname = %s", [group]).rowcount:
+                link.execute(sql.SQL("CREATE ROLE {}").format(sql.Identifier(group)))
             link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(group), role))
         if owner and not _reaches_superuser(link, owner):
             link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(owner), role))

@@ -18,6 +18,7 @@ from haop.core.cluster import Cluster
 from haop.core.project.audit import audited
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
+from haop.model.config import hba
 from haop.model.config.spec import ClusterSpec
 from haop.model.health import sync_nodes
 from haop.model.hint import only_up
@@ -163,12 +164,11 @@ def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progre
             checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))
             scratch.claim(cluster.project, selection.database, new)
             cleanup.callback(scratch.release, cluster.project, new)
+            group = hba.LOADERS if cluster.project.spec.hba else None if login else GROUP
             with (
                 nullcontext(Loader(replace(login, session=session), login.user))
                 if login and as_application
-                else load.temporary_loader(
-                    endpoint, admin, dump.manifest, session, owner=selection.role, group=None if login else GROUP
-                )
+                else load.temporary_loader(endpoint, admin, dump.manifest, session, owner=selection.role, group=group)
             ) as loader:
                 loaded = load.load_dump(endpoint, loader, dump, is_published=bool(published))
             # Without the names, `haop backup changes` might list the drop of the new schema as a mistake.

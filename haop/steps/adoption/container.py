@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
+from ipaddress import IPv4Network
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -148,6 +149,7 @@ class OldContainerClient:
             published=_published_ports(host["PortBindings"] or {}),
             is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
+            subnets=_subnets(found["NetworkSettings"]["Networks"].values()),
             has_health_check=((config.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"],
             data_on_host=str(disk.data_path(found)),
             own_environment={name: value for name, value in environment.items() if of_image.get(name) != value},
@@ -554,6 +556,11 @@ def _compose_project(labels: Mapping[str, str]) -> ComposeProject | None:
         return None
     files, env_files = (tuple(filter(None, labels.get(key, "").split(","))) for key in (_FILES, _ENV_FILES))
     return ComposeProject(name=labels[_STACK], folder=labels[_FOLDER], files=files, env_files=env_files)
+
+
+def _subnets(networks: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
+    addresses = (f"{network['IPAddress']}/{network['IPPrefixLen']}" for network in networks if network.get("IPAddress"))
+    return tuple(str(IPv4Network(address, strict=False)) for address in addresses)
 
 
 def _is_public(host: Mapping[str, Any]) -> bool:

@@ -20,6 +20,7 @@ from haop.core.runtimes.compose.preflight import pull_missing
 from haop.core.runtimes.jobs import RunningJob, StepFailed, values
 from haop.errors import Refused
 from haop.model import settings as session
+from haop.model.config import secret_settings
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
@@ -183,8 +184,9 @@ class DumpTransfer:
     @property
     def _environment(self) -> dict[str, str]:
         needed = {*_NEEDED, *session.OF_RESULTS}
+        parameters = secret_settings.resolved(self.spec.parameters, secret_settings.split(self.server.settings)[1])
         settings = session.OF_RESULTS | {
-            name.lower(): value for name, value in self.spec.parameters.items() if name.lower() in needed or "." in name
+            name.lower(): value for name, value in parameters.items() if name.lower() in needed or "." in name
         }
         return {
             "HAOP_SETTINGS": settings_text(settings),

@@ -54,6 +54,7 @@ class OldContainer(ContainerSettings):
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
     is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
+    subnets: tuple[str, ...] = ()  # of its IPv4 addresses
     has_health_check: bool = False  # its own, or that of its image
     data_on_host: str = "/"  # a path of this machine on the disk of its data directory
     network_users: tuple[str, ...] = ()  # running containers that share its network namespace
@@ -101,6 +102,18 @@ class OldRole:
 
 
 @dataclass(frozen=True, slots=True)
+class OldRule:
+    """A line of `pg_hba.conf`."""
+
+    kind: str  # such as hostssl
+    databases: tuple[str, ...]
+    roles: tuple[str, ...]
+    address: str  # with its mask; empty for the socket
+    method: str
+    needs_certificate: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class OldDatabase:
     name: str
     owner: str
@@ -131,9 +144,8 @@ class OldServer:
     slots: tuple[str, ...]
     receivers: int
     settings: Mapping[str, str]
-    rules: tuple[str, ...]
+    rules: tuple[OldRule, ...]
     hba_weak_auth: bool  # pg_hba.conf admits remote clients with trust, password or md5
-    hba_restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
     database_bytes: int = 0  # `bytes` without the WAL
     protecting: int = 0  # the receivers of `haop protect`
     hba_file: str = ""
@@ -154,7 +166,7 @@ class OldServer:
     @classmethod
     def from_rows(cls, row: Mapping[str, Any]) -> Self:
         """Build the facts from the JSON object that `adopt.sql` returns."""
-        lists = ("tablespaces", "slots", "rules", "sources", "locale", "closed", "logical_slots", "subscriptions")
+        lists = ("tablespaces", "slots", "sources", "locale", "closed", "logical_slots", "subscriptions")
         row = dict(row)
         hidden, options = row.pop("hidden"), _command_line_settings(row.pop("command_line"))
         visible = {name.lower() for name in row["settings"]}
@@ -164,6 +176,10 @@ class OldServer:
             "pending": tuple(row["pending"]),
             "databases": tuple(OldDatabase.from_row(**database) for database in row["databases"]),
             "roles": tuple(OldRole(**role) for role in row["roles"]),
+            "rules": tuple(
+                OldRule(**{**rule, "databases": tuple(rule["databases"]), "roles": tuple(rule["roles"])})
+                for rule in row["rules"]
+            ),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
         } | {name: tuple(row[name]) for name in lists}
         return cls(**{**row, **converted})

@@ -269,8 +269,9 @@ def _adoptable_database(source: _Source, target: _Target, options: AdoptOptions)
     database = problems.application_database(old, server, options.database)
     if isinstance(database, Remark):
         reasons.append(database)
-    elif target.in_place:
-        reasons += _in_place_problems(source, database)
+    else:
+        reasons += rules.hba_problems(old, server, database, source.passwords, in_place=target.in_place)
+        reasons += _in_place_problems(source, database) if target.in_place else ()
     if target.name == old.stack:
         message = f"the cluster cannot have the name of its Compose project, {target.name}"
         reasons.append(Remark(code="name", message=message, hint="choose another name: --name"))

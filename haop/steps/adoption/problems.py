@@ -8,11 +8,13 @@ from typing import Any
 
 from haop.application.adoption_record import AdoptedVolume
 from haop.clients.docker import swarm
+from haop.model.config import secret_settings
 from haop.model.config.databases import SQL_NAME, SQL_NAME_RULE
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, sql_for_each, tablespace_removal
 from haop.model.text import size
 from haop.steps.adoption import service_keys
+from haop.steps.adoption.container_settings import VALID_IN_ENV
 from haop.steps.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
 from haop.steps.adoption.service_keys import KeyHandling
 
@@ -95,6 +97,7 @@ def server_problems(old: OldContainer, server: OldServer, nodes: int, known: Col
         *_dump_problems(old, server),
         *_disk_problems(old, server, copies),
         *_role_problems(old, server, known),
+        *_setting_problems(server),
     ]
 
 
@@ -200,6 +203,16 @@ def _role_problems(old: OldContainer, server: OldServer, known: Collection[str])
         )
 
 
+def _setting_problems(server: OldServer) -> Iterator[Remark]:
+    secret = {name: value for name, value in server.settings.items() if secret_settings.is_secret(name.lower(), value)}
+    if unusable := [name for name, value in secret.items() if "\n" not in value and not VALID_IN_ENV.fullmatch(value)]:
+        yield Remark(
+            code="secret-settings",
+            message=f"settings that may be secret, and that .env cannot hold: {', '.join(unusable)}",
+            hint="give them values without a control character, and without a backslash at the end",
+        )
+
+
 def in_place_problems(
     old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = ""
 ) -> Iterator[Remark]:
@@ -244,13 +257,6 @@ def in_place_problems(
             code="network-mode",
             message=f"it has network_mode: {network_mode}, so it cannot be on the network of the nodes",
             hint=Hint(f"remove that line, and publish its port; {alternative}", includes=[alternative]),
-        )
-    if old.is_public and server.hba_restricts:
-        yield Remark(
-            code="hba-restricts",
-            message="its port is public, and pg_hba.conf restricts clients by role, database or TLS, "
-            "which would be lost",
-            hint=Hint(f"publish the port on 127.0.0.1 only; {alternative}", includes=[alternative]),
         )
 
 

@@ -1,6 +1,5 @@
 """How an existing database becomes a cluster: roles, passwords and settings. Pure."""
 
-import re
 import secrets
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -10,12 +9,13 @@ from typing import Any
 
 from haop.application.adoption_record import Account, AdoptedVolume
 from haop.model.authentication import ADMIN_KEY
+from haop.model.config import secret_settings
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec, max_connections
 from haop.model.config.spec import ClusterSpec, NodeSpec
 from haop.model.hint import Hint, sql_for_each
-from haop.steps.adoption import container_settings
+from haop.steps.adoption import client_rules, container_settings
 from haop.steps.adoption.facts import MOVED_NOTE, AdoptionPlan, OldContainer, OldDatabase, OldServer, Remark
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
@@ -44,7 +44,7 @@ PLAIN_DEFAULTS = {
 # health check, the backup service, the link of a follower, the exporter, and a command.
 OWN_CONNECTIONS = 12
 _LOGS_LOCK_WAITS_SINCE = 19
-_SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
+_HIDDEN = "(not shown)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +91,7 @@ def build_plan(
         accepted = {name: value for name, value in server.settings.items() if name not in dump.rejected}
         server = replace(server, settings=accepted, checksums=True)
     parameters, dropped = carried_settings(server, nodes=len(choices.ports))
-    parameters = as_in_plain_container(parameters, server.major)
+    parameters, secret_values = secret_settings.split(as_in_plain_container(parameters, server.major))
     compose = ComposeSpec(
         image=dump.image if dump else choices.image or old.image, platform=choices.service.get("platform")
     )
@@ -105,6 +105,7 @@ def build_plan(
         runtime="compose",
         database=database.name,
         owner=owner,
+        hba=client_rules.entries(old, server),
         parameters=parameters,
         compose=container_settings.carry_over(compose, old, data_volume, connects_out=server.connects_out),
         endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
@@ -116,14 +117,15 @@ def build_plan(
         if (role == "postgres" or server.role(role)) and not (role in known and _is_scram(server, role))
     }
     environment = _haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known}
-    if choices.in_place and server.role("postgres"):  # the owner may change its password
+    # The owner may change the password of postgres, and the owner's rules must apply to that role, too.
+    if (choices.in_place or spec.hba) and server.role("postgres"):
         environment[ADMIN_KEY] = secrets.token_urlsafe(24)
     return AdoptionPlan(
         container=old,
         taken=data_volume,
         spec=spec,
         database_bytes=server.database_bytes,
-        environment=environment | container_settings.env_entries(old),
+        environment=environment | container_settings.env_entries(old) | secret_values,
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
@@ -149,6 +151,14 @@ def roles_with_new_password(
     known = _valid_in_env(known)
     needed = dict.fromkeys((_application_role(old, server, database, known), "postgres"))
     return [name for name in needed if name not in known and (role := server.role(name)) and role.verifier]
+
+
+def hba_problems(
+    old: OldContainer, server: OldServer, database: OldDatabase, known: Mapping[str, str], *, in_place: bool
+) -> list[Remark]:
+    """Return why a cluster cannot keep the restrictions of the server's `pg_hba.conf`."""
+    role = _application_role(old, server, database, _valid_in_env(known))
+    return [*client_rules.problems(old, server, role, database.name, in_place=in_place)]
 
 
 def _valid_in_env(known: Mapping[str, str]) -> dict[str, str]:
@@ -207,7 +217,9 @@ def as_in_plain_container(settings: Mapping[str, str], major: int) -> dict[str, 
 
 def shown_settings(spec: ClusterSpec) -> dict[str, str]:
     """Return the cluster's PostgreSQL settings for display, hiding the values that seem to be secret."""
-    return {name: _HIDDEN if _SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
+    return {
+        name: _HIDDEN if secret_settings.is_secret(name, value) else value for name, value in spec.parameters.items()
+    }
 
 
 def _application_role(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
@@ -287,11 +299,11 @@ def _access_remarks(
             code="postgres-password",
             message="the superuser postgres gets a new password: POSTGRES_PASSWORD in .env",
         )
-    if server.rules:
+    if spec.hba:
         yield Remark(
             code="hba",
-            message=f"its pg_hba.conf is no longer used; it has: {'; '.join(server.rules)}",
-            hint="a haop cluster accepts logins from all of its networks, only with scram-sha-256 passwords",
+            message=f"the nodes keep the restrictions of its pg_hba.conf: {'; '.join(spec.hba)}",
+            hint="they are the key hba under [database] in haop.toml",
         )
     if server.tls:
         yield Remark(
@@ -472,7 +484,6 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
     """Yield remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
-    hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
     if others:
         yield Remark(
@@ -514,12 +525,6 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
                 if spec.copies_slots
                 else "before PostgreSQL 17 they do not follow a switchover or a failover"
             ),
-        )
-    if hidden:
-        yield Remark(
-            code="secret-settings",
-            message=f"haop.toml and the folder stack get the values of {', '.join(hidden)}",
-            hint="if they are secret, keep both out of git",
         )
     if dropped:
         yield Remark(

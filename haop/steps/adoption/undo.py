@@ -26,6 +26,7 @@ from haop.core.state.records.passwords import SECRETS_FOLDER
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.migration.readers import layouts
 from haop.model.authentication import ADMIN
+from haop.model.config import hba, secret_settings
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.steps.adoption import destination, dump, placeholder_volume, renamed, rules
@@ -187,7 +188,8 @@ def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: 
             if not record.returns_old_data:
                 secrets = cluster.secrets
                 created = next((account.name for account in record.accounts if account.made), None)
-                haop_roles = (secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN)
+                haop_roles = [secrets.replication_user, secrets.rewind_user, secrets.monitor_user, READER, ADMIN]
+                haop_roles += [hba.LOADERS] if cluster.project.spec.hba else []
                 docker.drop_roles(old, haop_roles, created)
             if record.override:
                 docker.remove_volume(placeholder_volume.name(record.override))
@@ -274,7 +276,7 @@ def _others_may_be_primary(cluster: Cluster) -> bool:
 def _move_back(cluster: Cluster, record: AdoptionRecord, docker: OldContainerClient) -> None:
     spec = cluster.project.spec
     slots = [*(node.slot for node in spec.nodes), *spec.sidecar_slots]
-    settings = {**spec.parameters, "listen_addresses": "*"}
+    settings = {**secret_settings.resolved(spec.parameters, cluster.secrets.values), "listen_addresses": "*"}
     if record.override:
         settings["port"] = str(override_text.port(record.override.text))
     try:

@@ -13,6 +13,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration, status
 from haop.core.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
 from haop.errors import BadConfiguration, HaopError, NoPrimary, Refused
+from haop.model.config import secret_settings
 from haop.model.config.sections import SERVER_ENV
 from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
@@ -256,9 +257,13 @@ def _with_configuration(cluster: Cluster, edits: _Edits) -> Cluster:
 def _file_edits(values: Mapping[str, str | None], variables: Mapping[str, str]) -> tuple[Edit, Edit]:
     """Return the edits that set these keys of a reading, which has only digests of the `variables` of `.env`."""
     names = (SERVER_ENV + name_of(key) for key in values if kind_of(key) == VARIABLE)
+    settings = {name_of(key): value for key, value in values.items() if kind_of(key) == SETTING}
+    written, secret_values = secret_settings.split({name: value or "" for name, value in settings.items()})
+    references = {f"{SETTING} {name}": written[name] for name in secret_settings.keys(written)}
+    entries = dict.fromkeys(map(secret_settings.key_for, settings)) | {name: variables.get(name) for name in names}
     return (
-        Edit(CONFIG, partial(config_with, values=values)),
-        Edit(ENV, partial(env_file.with_values, changes={name: variables.get(name) for name in names})),
+        Edit(CONFIG, partial(config_with, values={**values, **references})),
+        Edit(ENV, partial(env_file.with_values, changes=entries | secret_values)),
     )
 
 

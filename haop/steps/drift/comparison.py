@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from haop.model.config import secret_settings
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_duration, parse_size
 from haop.steps.drift.keys import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
@@ -157,6 +158,7 @@ def settings_left_behind(spec: ClusterSpec, server: OldServer, definitions: Mapp
         f"{name} = {value}" if _is_public(name, value) else name
         for name, value in spec.parameters.items()
         if not is_same_setting(value, present.get(name), definitions.get(name))
+        and not (secret_settings.key_of(value) and name in present)
     ]
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from haop.application import compose_project
 from haop.application.adoption_record import AdoptedVolume, Mount
+from haop.model.config import secret_settings
 from haop.model.config.sections import SERVER_ENV, ComposeSpec, image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_size
@@ -47,7 +48,7 @@ class Reading:
 
 def of_cluster(spec: ClusterSpec, env: Mapping[str, str]) -> dict[str, str]:
     """Return the keys that the nodes get from `haop.toml` and `.env`."""
-    return _values(spec.compose, spec.parameters, env)
+    return _values(spec.compose, secret_settings.resolved(spec.parameters, env), env)
 
 
 def of_container(found: Mapping[str, Any], spec: ClusterSpec) -> Reading:

@@ -16,7 +16,7 @@ from haop.core.project import CONFIG, ENV, Project, config_file, env_file, rende
 from haop.core.runtimes.hosts.ssh import is_this_machine
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
-from haop.model.config import reading
+from haop.model.config import reading, secret_settings
 from haop.model.config.drills import Objectives
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PORT, ProxySpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
@@ -185,6 +185,7 @@ def _env_text(old: Project, new: str) -> str:
     known = env_file.values(source).keys() - {"CLUSTER_ID"}
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
     keys = (*env_file.values(new), ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT)
+    keys += tuple(secret_settings.keys(old.spec.parameters).values())
     text = env_file.with_values_of(new, source, [key for key in keys if key in known])
     # Over hosts haop does not look into the application's variables.
     held, spec = Accounts(old, old.secrets()).held_passwords, old.spec

@@ -8,6 +8,7 @@ from haop.core.operations.init import check_config
 from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
 from haop.core.project.names import ID_KEY
 from haop.model.authentication import ADMIN_KEY
+from haop.model.config import secret_settings
 from haop.model.config.container import OF_CLUSTERS, TABLE
 from haop.model.config.spec import ClusterSpec
 
@@ -23,6 +24,7 @@ def for_cluster(protected: Project, new: Mapping[str, str]) -> dict[str, str]:
     """Return the files of a new cluster, with the settings and passwords of the protected container's project."""
     env = env_file.with_values(protected.text(ENV), {SUPERUSER_KEY: None})
     present = env_file.values(env).keys() - {*_PASSWORDS, "REWIND_USER"}
+    present = {key for key in present if not key.startswith(secret_settings.PREFIX)}  # The server has the newer ones.
     env = env_file.with_values_of(env, new[ENV], [key for key in env_file.values(new[ENV]) if key not in present])
     return {**new, CONFIG: _config(protected, new[CONFIG], _OF_THE_SERVER), ENV: env}
 

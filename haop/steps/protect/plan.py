@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.application import compose_project, exposure
+from haop.application import compose_project, exposed_backups, exposure
 from haop.application.adoption_record import AdoptedVolume
 from haop.application.mount_limits import OwnFiles
 from haop.application.stack import Database, Stack
@@ -262,12 +262,14 @@ def default_repository(plan: Plan) -> Path | None:
 def require_own_backups(plan: Plan, repository: str) -> None:
     """Refuse a repository that another project writes to, or that has the backups of another database.
 
-    Also one within the database's own folder, which each backup would contain and a restore would move.
+    Also one within the database's own folder, which each backup would contain and a restore would move, and a new
+    one within the application.
     """
     data = AdoptedVolume.of(plan.container.mounts, plan.facts.value("data_directory"), plan.spec.postgres)
     if data and data.volume.startswith("/") and Path(repository).is_relative_to(os.path.realpath(data.volume)):
         raise Refused(f"--backup: {repository} is within the database's own folder", hint="choose one elsewhere")
     if not (Path(repository).is_dir() and repository_folder.has_backups(Path(repository))):
+        exposed_backups.require_outside(repository, plan.root, plan.container.project)
         return
     containers = Containers(plan.spec.name, None)
     is_used = any(IDENTITY in each["Labels"] for each in volumes.writers(containers.client, repository))

@@ -28,8 +28,5 @@ WITH RECURSIVE own AS MATERIALIZED (
     SELECT 'partition key of', partrelid, partrelid, NULL FROM pg_partitioned_table, pattern WHERE partexprs::text ~ calls
 )
 SELECT kind, id, format('%%s.%%I', relnamespace::regnamespace, relname) || coalesce('.' || quote_ident(attribute), ''),
-    relation::regclass::text,
-    (SELECT quote_ident(source.attname) FROM pg_attribute AS generated JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
-        JOIN pg_attribute AS source ON source.attrelid = adrelid AND source.attnum = substring(adbin::text, ':varattno (\d+)')::int
-        WHERE (generated.attrelid, generated.attname) = (id, attribute))  -- an update of this column computes it again
+    relation::regclass::text, coalesce((SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (id, attribute)), 0)
 FROM found JOIN pg_class ON pg_class.oid = id WHERE id >= 16384 AND relkind <> 'I' AND relpersistence <> 't' ORDER BY 1, 3

@@ -45,17 +45,19 @@ def test_five_extensions_from_adoption_to_undo(haop, folder):
     stack = Stack(folder, 17, *SHOP, image=f"image: {IMAGE}\n    platform: {platform}")
     docker("build", "--quiet", "--force-rm", "--tag", IMAGE, str(Path(__file__).parents[2] / "images/five-extensions"))
     stack.file.write_text(re.sub(r"    (command|healthcheck): .*\n", "", stack.file.read_text()))
-    with stack.running():
+    with support.folder() as backups, stack.running():
         stack.sql("CREATE EXTENSION timescaledb")
         stack.sql(DATA)
         contents = stack.sql(CONTENTS)
-        for step in (adopt, fail_over, restore_hypertable, restore_other_tables, restore_cluster, undo):
+        adopt(stack, haop, backups)
+        assert stack.await_sql(CONTENTS) == contents
+        for step in (fail_over, restore_hypertable, restore_other_tables, restore_cluster, undo):
             step(stack, haop)
             assert stack.await_sql(CONTENTS) == contents, step.__name__
 
 
-def adopt(stack, haop):
-    assert (done := stack.adopt(haop, "--backup", str(stack.folder / "backups"))).code == 0, done.err
+def adopt(stack, haop, backups):
+    assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done.err
     config = stack.project / "haop.toml"
     assert stack.cluster.project.spec.compose.platform
     config.write_text(f"{config.read_text()}\n[pooler]\nport = {support.free_ports(1)}\n")

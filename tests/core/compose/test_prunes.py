@@ -14,6 +14,7 @@ from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
+from tests import support
 from tests.core.compose.current_engine import DOCKERD, IMAGE, PATH, STACK, UNPACKED, require_engine
 from tests.core.hosts import lab
 
@@ -64,12 +65,11 @@ def built_here(name):
 def shop(folder):
     require_engine()
     images = [IMAGE, PROXY_IMAGE, guard.image()["image"], built_here("endpoint"), built_here("pgbouncer")]
-    with lab.hosts(1, images, DOCKERD) as (host,):
+    with support.folder() as backups, lab.hosts(1, images, DOCKERD) as (host,):
         made = Shop(host, folder)
-        (folder / "backups").mkdir()
         (folder / "compose.yaml").write_text(STACK.format(name="shop", image=IMAGE))
         made.compose("up", "--detach", "--wait")
-        made.haop("adopt", "db", "--yes", "--stop-with-stack", "--backup", folder / "backups")
+        made.haop("adopt", "db", "--yes", "--stop-with-stack", "--backup", backups)
         with (folder / "shop-ha/haop.toml").open("a") as config:
             config.write("\n[pooler]\n\n[notify]\n")
         with (folder / "shop-ha/.env").open("a") as secrets:

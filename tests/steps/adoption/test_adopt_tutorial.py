@@ -31,7 +31,7 @@ ANSWERS = {"Address for alerts": "", "Folder for": "", "[Y/n]": "y", "[y/N]": "y
 @pytest.mark.timeout(600)
 def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None:
     """Its steps and the way back. The sections after that need other stacks, and have tests of their own."""
-    commands = commands_in((ROOT / "docs" / "adopt.md").read_text())
+    commands = commands_in((ROOT / "docs" / "adopt.md").read_text().replace("/var/tmp/", f"{folder}/"))  # noqa: S108
     name, port = f"tutorial-{os.getpid()}", support.free_ports(1)
     stack, container = folder / name, f"{name}-db-1"
     service = {
@@ -53,7 +53,7 @@ def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None
         with cluster_removed_afterwards(haop, stack / f"{name}-ha"):
             answers = {**ANSWERS, "To continue, type": f"{name}-ha"}
             screens = run_all(commands[: commands.index(UNDO)], stack, environment, answers)
-            assert "COPY public.orders" in (stack / "before-haop.sql").read_text()
+            assert "COPY public.orders" in (folder / "before-haop.sql").read_text()
             plan, adoption = printed_by(screens, "haop adopt db")
             assert f"reuse volume {name}_data for db1" in plan
             for question in ("stop and start with your stack", "Folder for", "Address for alerts"):

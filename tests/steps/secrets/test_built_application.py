@@ -76,10 +76,10 @@ def test_project_without_a_private_folder_is_told_and_mended_without_a_restart(s
     assert exposed(stack.folder, stack.project) == before.keys()
     for each in ("status", "doctor"):  # both exit with 0
         (note,) = notes(stack, each)
-        assert (note["severity"], "haop doctor --fix" in note["hint"]) == ("info", True)
+        assert (note["severity"], "haop up" in note["hint"]) == ("info", True)
     stack.haop("backup")
 
-    stack.haop("doctor", "--fix")
+    assert "build the image again" in " ".join(stack.haop("up").split())
 
     assert (secrets_of(stack.project), exposed(stack.folder, stack.project)) == (before, set())
     assert (notes(stack, "status"), stack.sql("SELECT pg_postmaster_start_time()")) == ([], started)

@@ -14,6 +14,7 @@ from haop.clients.postgres.roles import READER
 from haop.core.project import Secrets, certificates, rendering, template_values
 from haop.core.runtimes.hosts.init_scripts import FAILURE
 from haop.model import admission, authentication
+from haop.model.config import hba
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.hosts import (
     ALL_ADDRESSES,
@@ -125,7 +126,10 @@ def _node(
 ) -> Service:
     host = spec.hosts.host(spec.host_of(node.name))
     rendered = rendering.stack_files(
-        spec, {node.name: Endpoint(host.address, node.port)}, admission.configured_networks(spec.hosts)
+        spec,
+        {node.name: Endpoint(host.address, node.port)},
+        admission.configured_networks(spec.hosts),
+        secrets.own_roles,
     )
     settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
     # After a strict bootstrap Patroni 4.1 writes the invalid "ANY None (*)". `haop up` turns the mode on afterwards.
@@ -141,6 +145,7 @@ def _node(
         "patroni.yml": json.dumps(settings, indent=1),
         "postgresql.conf": f"include_if_exists '{initial}'\n{rendered['postgresql.conf']}",
         "superuser_password": secrets.admin_password,  # for a restore, and for init scripts
+        **rendering.secret_settings_files(spec, secrets.values),
         **_new_cluster(spec, secrets),
         **_certificate(tls, node.name, host.address, _endpoint_names(spec)),
     }
@@ -360,7 +365,8 @@ def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
         users = (secrets.admin_user, secrets.replication_user, secrets.rewind_user, secrets.monitor_user)
         own = (*(user for user in users if user != spec.owner), READER, authentication.POOLER, authentication.EXPORTER)
         yield "hostnossl all " + ",".join(f'"{user}"' for user in own) + " all reject"
-        yield "hostnossl all all samehost scram-sha-256"
+        lines = hba.Rules(spec.hba, secrets.own_roles).lines("hostnossl", "samehost")
+        yield from (" ".join(line) for line in lines if line[1] != "replication")
     if spec.application.hosts_endpoint:  # it asks each node for its role, from a network that only Docker knows
         databases = f"{maintenance.DATABASE},{maintenance.FALLBACK}"
         yield f'hostssl {databases} "{secrets.monitor_user}" all scram-sha-256 clientcert=verify-ca'

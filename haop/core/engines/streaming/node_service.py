@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.core.project import Secrets
 from haop.model import authentication
+from haop.model.config import secret_settings
 from haop.model.config.sections import SERVER_ENV, image_layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
@@ -101,6 +102,10 @@ def _secrets(
     }
     if variables:
         secrets["environment"] = "".join(f"export {name}={shlex.quote(text)}\n" for name, text in variables.items())
+    if secret_settings.keys(spec.parameters):
+        from haop.core.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to start a server
+
+        secrets |= rendering.secret_settings_files(spec, passwords.values)
     if unattended:
         secrets["owner_password"] = passwords.database_password + "\n"
     if tls:

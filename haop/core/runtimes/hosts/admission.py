@@ -57,11 +57,16 @@ def converge(project: Project, stacks: Mapping[str, HostStack], container_networ
                 continue
             if (before := stack.admitted(node)) != admitted:
                 stack.containers.files.put(node, FILES, packed({admission.FILE: admission.serialise(admitted)}, 0))
-            lines = admission.hba_lines(admitted, hosts)
-            if lines != admission.hba_lines(before, hosts) or not all(line.encode() in settings for line in lines):
-                stack.amend(node, PATRONI, lambda text: admission.apply_to_patroni_config(text, admitted, hosts))
+            lines = admission.hba_lines(admitted, hosts, stack.hba_rules)
+            former = admission.hba_lines(before, hosts, stack.hba_rules)
+            if lines != former or not {*lines} <= {*json.loads(settings)["postgresql"]["pg_hba"]}:
+                stack.amend(
+                    node,
+                    PATRONI,
+                    lambda text: admission.apply_to_patroni_config(text, admitted, hosts, stack.hba_rules),
+                )
                 # Only for new lines: `haop up` reloads later, once the servers have the passwords of these files.
-                if not {*lines} <= {*admission.hba_lines(before, hosts)}:
+                if not {*lines} <= {*former}:
                     _reload(project, stack, node, lines)
 
     on_each(stacks, write)

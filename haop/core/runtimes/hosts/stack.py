@@ -17,6 +17,7 @@ from haop.core.runtimes.compose import logs, preflight
 from haop.core.runtimes.hosts import ssh
 from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model import admission
+from haop.model.config import hba
 from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
@@ -76,6 +77,12 @@ class HostStack:
         self.host = host
         self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
         self._connector = _Connector(host)
+
+    @cached_property
+    def hba_rules(self) -> hba.Rules:
+        """Who may log in from the addresses that the nodes admit."""
+        entries = self._project.spec.hba
+        return hba.Rules(entries, self._project.secrets(exposed=True).own_roles) if entries else hba.OPEN
 
     @cached_property
     def containers(self) -> Containers:
@@ -258,7 +265,7 @@ class HostStack:
         secrets = {str(path): text for path, text in service.secrets.items()}
         if service.kind is Kind.NODE:
             secrets[PATRONI] = admission.apply_to_patroni_config(
-                secrets[PATRONI], self.admitted(service.name), self._hosts
+                secrets[PATRONI], self.admitted(service.name), self._hosts, self.hba_rules
             )
         code = {package.ARCHIVE: package.digest()} if service.runs_haop else {}
         digest = hashlib.sha256(repr(sorted({**secrets, **shared, **code}.items())).encode()).hexdigest()

@@ -1,7 +1,7 @@
 -- The facts that `haop adopt` needs about an existing server, as one JSON object. PostgreSQL 9.6 and newer; needs a
 -- superuser. "settings" has the values from files and the command line that differ from the default, as they are after
 -- a restart. "hidden" has those of files that pg_settings does not show: no loaded library knows them, or this session or
--- its role has another value. "rules" has the lines of pg_hba.conf that the official image does not write itself.
+-- its role has another value. "rules" has the lines of pg_hba.conf, without those of `haop protect`.
 -- container.py replaces what an older version lacks.
 SELECT json_build_object(
     'major', current_setting('server_version_num')::int / 10000,
@@ -54,20 +54,11 @@ SELECT json_build_object(
         WHERE s.pending_restart OR s.source = 'default' OR (
             SELECT modification FROM pg_stat_file(f.sourcefile)) > pg_conf_load_time()
         UNION SELECT lower(name) FROM pg_settings WHERE pending_restart),
-    'rules', (SELECT coalesce(json_agg(
-            concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address, auth_method)
+    'rules', (SELECT coalesce(json_agg(json_build_object(
+            'kind', type, 'databases', database, 'roles', user_name, 'address', concat_ws('/', address, netmask),
+            'method', auth_method, 'needs_certificate', coalesce(options::text ~ 'clientcert', false))
             ORDER BY line_number), '[]')
-        FROM pg_hba_file_rules
-        WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'
-            AND user_name <> '{+haop_roles}'  -- of `haop protect`
-            AND NOT (type = 'host' AND database = '{all}' AND user_name = '{all}' AND address = 'all'
-                AND auth_method = 'scram-sha-256')),
-    'hba_restricts', (SELECT coalesce(bool_or(auth_method NOT IN ('trust', 'password', 'md5', 'scram-sha-256')), false)
-            OR NOT coalesce(bool_and(EXISTS (SELECT FROM pg_hba_file_rules AS wide
-                WHERE (wide.type, wide.database, wide.user_name) = ('host', '{all}', '{all}') AND (wide.address = 'all'
-                    OR (wide.address, wide.netmask) IS NOT DISTINCT FROM (rule.address, rule.netmask)))), true)
-        FROM pg_hba_file_rules AS rule
-        WHERE user_name <> '{+haop_roles}' AND type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
+        FROM pg_hba_file_rules WHERE error IS NULL AND user_name <> '{+haop_roles}'),
     'hba_file', current_setting('hba_file'),
     'hba_trust_lines', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
             type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method))
@@ -76,7 +67,7 @@ SELECT json_build_object(
         WHERE auth_method = 'trust' AND type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
     'sources', (SELECT coalesce(json_agg(DISTINCT concat_ws('/', address, netmask)), '[]')
         FROM pg_hba_file_rules
-        WHERE auth_method <> 'reject' AND type <> 'local'),
+        WHERE auth_method <> 'reject' AND type <> 'local' AND user_name <> '{+haop_roles}'),
     'hba_weak_auth', (SELECT coalesce(bool_or(auth_method IN ('trust', 'password', 'md5')), false)
         FROM pg_hba_file_rules
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'))
