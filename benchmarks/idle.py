@@ -1,4 +1,4 @@
-"""The processor time that haop adds to an idle protected stack with alerts and a store, beside the last release.
+"""The processor time and memory that haop adds to an idle stack with alerts and a store, beside the last release.
 
 The figures come from the containers' cgroups, and include the database's share. With --stacks, so many stacks of this
 checkout idle together. Afterwards each must archive a new row, and send an alert when its database stops.
@@ -10,6 +10,7 @@ import argparse
 import json
 import logging
 import os
+import statistics
 import subprocess
 import sys
 import threading
@@ -32,7 +33,7 @@ from tests.bridge import docker_bridge
 from tests.releases import versions
 
 _AUTOVACUUM_SECONDS, _UPLOAD_SECONDS, _IDLE_SECONDS = 75, 180, 300
-_AT_ONCE = 3
+_AT_ONCE, _MEMORY_SAMPLES = 3, 5
 _ARCHIVED = """SELECT count(*) FROM pg_stat_replication
     WHERE application_name = 'haop_archive' AND write_lsn >= pg_current_wal_flush_lsn()"""
 
@@ -53,6 +54,8 @@ def main() -> None:
         settle([*sides.values()], min(1, options.seconds / _IDLE_SECONDS))
         shares = idle(sides, options.seconds)
         del sides["plain"]
+        for name, side in sides.items():
+            print(name, "MiB:", {service: round(size, 1) for service, size in memory(side).items()}, flush=True)
         verify([*sides.values()], inbox)
     plain = shares.pop("plain")["db"]
     cells = {
@@ -158,6 +161,17 @@ def idle(sides: Mapping[str, Stack], seconds: int) -> dict[str, dict[str, float]
     for (name, service), group in groups.items():
         shares[name][service] = 100 * (stack.cpu_seconds(group) - before[name, service]) / seconds
     return shares
+
+
+def memory(side: Stack) -> dict[str, float]:
+    """Return the MiB of each of haop's services: the median of some samples, because programs come and go."""
+    groups = {service: side.groups(f"{side.cluster}-{service}-")[0] for service in ("guard", "backup", "offsite")}
+    samples: dict[str, list[int]] = {service: [] for service in groups}
+    for _ in range(_MEMORY_SAMPLES):
+        for service, group in groups.items():
+            samples[service].append(stack.memory_bytes(group))
+        time.sleep(1)
+    return {service: statistics.median(sizes) / 2**20 for service, sizes in samples.items()}
 
 
 def verify(sides: Sequence[Stack], inbox: Inbox) -> None:

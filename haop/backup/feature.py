@@ -64,9 +64,13 @@ class BackupFeature(Feature):
         return hooks.with_working_password(cluster, progress)
 
     def before_up(self, cluster: Cluster) -> None:
-        """Refuse an unsuitable repository folder, and a new, empty cluster in place of a lost one."""
+        """Refuse an unsuitable repository folder, a store that cannot run, and a new cluster in place of a lost one."""
         from haop.backup import folder  # noqa: PLC0415 - see above
 
+        if Offsite.name in cluster.project.spec.sidecars:
+            from haop.backup.store import hooks  # noqa: PLC0415 - see above
+
+            hooks.require_python(cluster)
         replaced = replacement.pending(cluster.project)
         if replaced and Task.ARCHIVE in replaced.tasks:
             folder.require_data(cluster)

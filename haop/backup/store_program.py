@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from haop.clients.docker.daemon import Docker
 
 FILE = "program.json"
+RCLONE_FILES = ("/usr/local/bin/rclone", "/etc/ssl/certs/rclone-image.pem")  # The image has these of `offsite.image`.
 # tests/unit/test_store_program.py checks that the program imports no more than these and the standard library.
 _MODULES = {
     ".": ("__init__", "errors"),

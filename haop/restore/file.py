@@ -1,10 +1,11 @@
 """`haop restore file`: brings back one file, folder or volume, beside the present one or in its place."""
 
+import logging
 import math
 import os
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
 from haop.application import override_file, services
@@ -12,26 +13,21 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
-from haop.application.stack_record import stack_of
-from haop.backup import commands
+from haop.application.stack import Stack
 from haop.backup.choice import Target
 from haop.backup.config import Archive
 from haop.backup.files import choice, mounts, replacement, restore
 from haop.backup.files.choice import Choice
-from haop.backup.files.feature import latest_selection, repository_of
 from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
-from haop.backup.files.protocol import RestoredFiles
+from haop.backup.files.protocol import Listing, RestoredFiles
 from haop.backup.files.records import REPLACEMENT, Selection
 from haop.backup.files.replacement import Surroundings
 from haop.backup.files.restore import Place
-from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
-from haop.core.cluster import Cluster
-from haop.core.project import locks
+from haop.core.project import Project, locks
 from haop.core.project.audit import audited
-from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.text import counted
@@ -42,14 +38,35 @@ from haop.restore.request import FileRequest
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+_LOG = logging.getLogger(__name__)
 _LONGEST_STEM = 50  # characters of up to four bytes, in a name of at most 255
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackedUpStack:
+    """A stack, and the repositories with its snapshots."""
+
+    stack: Stack
+    archive: Archive
+    today: Selection | None  # the mounts of the newest snapshot
+    repository: FileRepository
+    earlier: Sequence[tuple[FileRepository, float]]  # Each has the time of its end; 0 if that is unknown.
+    project: Project  # It has the lock, the audit trail, and the record of a replacement.
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """The request's target, as far as the database's backups have told its time."""
+
+    target: Target
+    backups: Repository = field(default_factory=Repository)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PathRestore:
     """A path, and the snapshot from which it comes."""
 
-    cluster: Cluster
+    project: Project
     request: FileRequest
     repository: FileRepository
     container: SharedContainer
@@ -107,15 +124,15 @@ class PathRestore:
     def run(self, checks: Preflight, progress: Progress) -> RestoreOutcome:
         """Restore the path. Refuses a path that the snapshot lacks."""
         if self.around:
-            with locks.hold_project(self.cluster.project, "restore"):
-                replacement.finish(self.repository, self.cluster.project.records, progress)
-                with audited(self.cluster.project, "replace files") as audit:
+            with locks.hold_project(self.project, "restore"):
+                replacement.finish(self.repository, self.project.records, progress)
+                with audited(self.project, "replace files") as audit:
                     audit.detail = str(self)
                     return self._replace(self.around, checks, progress)
-        if REPLACEMENT.exists(self.cluster.project):  # this restore would delete its staging folder
+        if REPLACEMENT.exists(self.project):  # this restore would delete its staging folder
             self.container.close()  # the jobs of restores take turns
-            with locks.hold_project(self.cluster.project, "restore"):
-                replacement.finish(self.repository, self.cluster.project.records, progress)
+            with locks.hold_project(self.project, "restore"):
+                replacement.finish(self.repository, self.project.records, progress)
         place = self.place
         done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
@@ -135,7 +152,7 @@ class PathRestore:
             self.manifest,
             place,
             around=around,
-            records=self.cluster.project.records,
+            records=self.project.records,
             progress=progress,
         )
         if not done:
@@ -206,26 +223,22 @@ class PathRestore:
 
 
 @contextmanager
-def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress) -> Iterator[PathRestore]:
+def plan(
+    files: BackedUpStack, request: FileRequest, moment: Moment, base: Path, progress: Progress
+) -> Iterator[PathRestore]:
     """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing.
 
     The plan can run during the block.
     """
-    text, target = request.path, request.target
-    if not text.strip():
-        raise Refused("no path is named", hint="for example: ./uploads/logo.png")
-    application, archive = stack_of(cluster.project), cluster.project.spec.sidecars.get(Archive.name)
-    if not (application and isinstance(archive, Archive)):
-        raise _no_snapshot_error()
-    today = latest_selection(cluster)
-    application = mounts.as_deployed(application, Layout.of(today) if today else None)
+    text, archive, today = request.path, files.archive, files.today
+    application = mounts.as_deployed(files.stack, Layout.of(today) if today else None)
     site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
-    # For any other target haop first reads the database's backups, which may take longer than the container waits.
-    is_quick = (target.time or target == Target()) and not request.replaces
-    predicted = _present_place(today, text, base, site) if is_quick else []
-    repository = repository_of(cluster)
-    with closing(SharedContainer(repository, restore.mount_points(predicted))) as container:
-        chosen, manifest = _choose(cluster, container, target, progress)
+    predicted = [] if request.replaces else _present_place(today, text, base, site)
+    with ExitStack() as containers:
+        writable = restore.mount_points(predicted)
+        source = _choose(files, request, moment, writable=writable, containers=containers, progress=progress)
+        repository, container, chosen = source.repository, source.container, source.chosen
+        manifest = restore.read_manifest(container, source.listing, chosen.snapshot, progress)
         place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
         place, is_beside = replace(place, only=only), False
         around = Surroundings.of(application, archive, today) if request.replaces else None
@@ -244,7 +257,7 @@ def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress)
         ):
             place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
         yield PathRestore(
-            cluster=cluster,
+            project=files.project,
             request=request,
             repository=repository,
             container=container,
@@ -288,20 +301,64 @@ def _present_place(today: Selection | None, text: str, base: Path, site: Compose
     return []
 
 
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """A repository, and the snapshot that it has for the target."""
+
+    repository: FileRepository
+    container: SharedContainer
+    listing: Listing
+    chosen: Choice
+
+
 def _choose(
-    cluster: Cluster, container: SharedContainer, target: Target, progress: Progress
-) -> tuple[Choice, Manifest]:
-    now, listing = SYSTEM_CLOCK.now(), restore.list_snapshots(container, target.time, progress)
-    if not (snapshots := choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)):
-        raise _no_snapshot_error()
-    if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
-        hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
-        raise Refused(f"cannot restore files of {choice.moment(target.time.timestamp())}", hint=hint)
-    backups = Repository() if target.time or target == Target() else commands.contents(cluster)
-    if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
-        target = Target(time=at)
-    chosen = choice.for_target(snapshots, target, backups, now)
-    return chosen, restore.read_manifest(container, listing, chosen.snapshot, progress)
+    files: BackedUpStack,
+    request: FileRequest,
+    moment: Moment,
+    *,
+    writable: Mapping[str, str],
+    containers: ExitStack,
+    progress: Progress,
+) -> _Source:
+    """Return the snapshot for the target. An earlier repository is read only if it may have one that fits better."""
+    now, target, times = SYSTEM_CLOCK.now(), moment.target, list[float]()
+    sources: list[_Source] = []
+    for repository, left_at in ((files.repository, math.inf), *files.earlier):
+        best = max((source.chosen for source in sources), key=_fitness, default=None)
+        if best and not best.is_late and (best.is_exact or target == Target() or best.snapshot.began >= left_at):
+            continue
+        for source in sources:
+            source.container.close()  # The containers of restores take turns.
+        container = containers.enter_context(closing(SharedContainer(repository, writable)))
+        try:
+            listing = restore.list_snapshots(container, target.time, progress)
+        except HaopError as error:
+            container.close()
+            if repository is files.repository:
+                raise
+            _LOG.warning("the earlier snapshots in %s cannot be read: %s", repository.description, error.message)
+            continue
+        if snapshots := choice.of_cluster(listing.snapshots, repository.cluster_id, None):
+            times += [snapshot.began for snapshot in snapshots]
+            chosen = choice.for_target(snapshots, target, moment.backups, now)
+            sources.append(_Source(repository, container, listing, chosen))
+        else:
+            container.close()
+    if not sources:
+        raise no_snapshot_error()
+    if (time := request.target.time) and not int(min(times)) <= time.timestamp() <= now.timestamp():
+        hint = f"the snapshots are from {choice.moment(min(times))} to {choice.moment(max(times))}"
+        raise Refused(f"cannot restore files of {choice.moment(time.timestamp())}", hint=hint)
+    fittest = max(sources, key=lambda source: _fitness(source.chosen))
+    if fittest is not sources[-1]:
+        sources[-1].container.close()
+    return fittest
+
+
+def _fitness(chosen: Choice) -> tuple[bool, bool, float]:
+    """Rank a snapshot: the target's own, then the last one before the target, then the first one after it."""
+    began = chosen.snapshot.began
+    return chosen.is_exact, not chosen.is_late, -began if chosen.is_late else began
 
 
 def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
@@ -319,6 +376,6 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
     raise Refused(f"{path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}")
 
 
-def _no_snapshot_error() -> Refused:
+def no_snapshot_error() -> Refused:
     hint = Hint("to back them up, set files = true under [backup] in haop.toml; then: haop up", "up")
     return Refused("there is no snapshot of the application's files", hint=hint)

@@ -35,6 +35,17 @@ newest_restorable() {  # nothing if there is none; a backup that is dated in the
         END { if (NR) print newest ? newest : last }'
 }
 
-newest_is_incremental() { list_backups | awk '$9 == "yes" { is_chain = $2 != "-" } END { exit !is_chain }'; }
+newest_is_incremental() {
+    has_incremental && list_backups | awk '$9 == "yes" { is_chain = $2 != "-" } END { exit !is_chain }'
+}
+
+has_incremental() {  # An idle service asks this twice a minute, so it starts no program.
+    for info_file in "$backups"/[0-9]*Z.info; do
+        info_parent=-
+        { read -r _ info_parent _ <"$info_file"; } 2>/dev/null || true
+        if [ "$info_parent" != - ]; then return 0; fi
+    done
+    return 1
+}
 
 is_in_future() { awk -v id="$1" -v now="$(timestamp_ago 0)" 'BEGIN { exit !(id > now) }'; }  # ID

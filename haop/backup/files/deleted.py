@@ -30,7 +30,8 @@ def find(task: Task, first: float, last: float, progress: Progress) -> Deleted |
     docker, manifest = Docker(), task.latest(task.status.read()).manifest
     with closing(docker.client):
         uploads = outermost(mount for mount in manifest.mounts if mount.is_data and not mount.is_file)
-        mounts = [mount for mount in uploads if mount_exists(docker, mount)]  # Docker would create a missing one
+        image = task.repository.image(docker)
+        mounts = [mount for mount in uploads if mount_exists(docker, image, mount)]  # Docker would create a missing one
     if not mounts:
         return None
     listing = restore.list_snapshots(task.repository, None, progress)

@@ -235,12 +235,13 @@ def verify(cluster: Cluster, operator: Operator) -> list[str]:
 
 def _run_schedule(cluster: Cluster, until: threading.Event) -> None:
     from haop.backup.files import of_project, schedule
+    from haop.backup.files.status import StatusStore
 
     while not until.wait(scaled(_LOOK_SECONDS)):
         stage = pairing.stage_of(cluster.project.records)
         if stage is not None and not stage.claims_writes:
-            continue
-        if task := of_project.task(cluster.project, cluster.secrets.values):
+            schedule.stand_by(StatusStore.of(cluster.project))
+        elif task := of_project.task(cluster.project, cluster.secrets.values):
             schedule.run_due_jobs(task, [ClusterBackups(cluster)])
             _report_to_health_check(cluster, task)
 

@@ -104,16 +104,9 @@ def loss(status: Status) -> str:
 def emptied_hint(lost: Contents, where: str = "") -> Hint:
     """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
     time = f'"{moment(lost.at)}"' if lost.at else "TIME"
-    restore = Hint(
+    return Hint(
         f"to get the files, in the application's folder {where or 'run: '}haop restore "
         f"file {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
         "haop acknowledge",
         "restore",
-    )
-    if not lost.left_in:
-        return restore
-    return Hint(
-        f"put {lost.left_in} and its password back into haop.toml and .env, then: haop up; {restore}",
-        "up",
-        includes=[restore],
     )

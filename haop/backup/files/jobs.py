@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
+from haop.backup import store_program
 from haop.backup.config import Offsite
 from haop.backup.files.manifest import ROOT
 from haop.backup.files.protocol import (
@@ -29,7 +30,7 @@ from haop.backup.files.protocol import (
 )
 from haop.backup.files.survey import Survey
 from haop.backup.store.remote import Store, kibibytes
-from haop.clients.docker import compose, file_jobs, file_workers
+from haop.clients.docker import combined_image, compose, file_jobs, file_workers
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.file_jobs import RunningWorker
@@ -39,6 +40,7 @@ from haop.errors import HaopError
 from haop.guard import config as guard
 from haop.model.text import one_line, shortened
 from haop.system import package
+from haop.system.files import built_image_tag
 from haop.system.progress import Progress
 
 T = TypeVar("T")
@@ -56,6 +58,20 @@ class FileRepository:
     cluster_id: str  # Each snapshot has this as its host.
     store: Store | None
     folder: str | None = None
+    rclone_image: str = ""  # The jobs get its rclone; only a store needs one.
+
+    @classmethod
+    def in_store(
+        cls,
+        cluster: str,
+        cluster_id: str,
+        offsite: Offsite,
+        variables: Mapping[str, str],
+        as_of: datetime | None = None,
+    ) -> Self:
+        """Return the repository in the store of `[offsite]`, whose secrets are in the variables of `.env`."""
+        store = _store_of(offsite, variables, as_of)
+        return cls(cluster=cluster, cluster_id=cluster_id, store=store, rclone_image=offsite.rclone_image)
 
     @property
     def description(self) -> str:
@@ -72,6 +88,31 @@ class FileRepository:
     def detached(self) -> Self:
         """Return the runner of the jobs that need no snapshot, and so must not fail with the store or the disk."""
         return replace(self, store=None, folder=None)
+
+    def provide_image(self, progress: Progress) -> None:
+        """Build what this machine lacks: the guard's image for restic, and with a store the service's for rclone."""
+        docker, image = Docker(), guard.image()
+        with closing(docker.client):
+            if not docker.has_image(image["image"]):
+                with progress.step("build the image with restic") as report:
+                    compose.build(image["image"], guard.image_folder(), image["arguments"], report)
+            if self.rclone_image and not docker.has_image(store_program.image(self.rclone_image)):
+                with progress.step("build the image with rclone") as report:
+                    store_program.provide_image(docker, self.rclone_image, report)
+
+    def image(self, docker: Docker) -> str:
+        """Return the image of the jobs: the guard's, and for a store that with the offsite service's rclone.
+
+        The latter is made when a job needs it, because no container keeps a prune of images from removing it.
+        """
+        base = str(guard.image()["image"])
+        if not self.rclone_image:
+            return base
+        source = store_program.image(self.rclone_image)
+        image = built_image_tag("haop-files", base=f"{base} {source}")
+        if not docker.has_image(image):
+            combined_image.create(docker, image, base=base, source=source, files=store_program.RCLONE_FILES)
+        return image
 
     def is_busy(self) -> bool:
         """Return whether a job that writes is running."""
@@ -141,7 +182,7 @@ class FileRepository:
             writable[self.folder] = BACKUPS
         return file_workers.Worker(
             name=name,
-            image=guard.image()["image"],
+            image=self.image(docker),
             argv=("python3", "-PBu", "-m", "haop.backup.files.worker"),
             capabilities=_CAPABILITIES,
             network=network,
@@ -184,6 +225,9 @@ class SharedContainer:
             )
         return _result(self._running, result, report)
 
+    def provide_image(self, progress: Progress) -> None:
+        self._repository.provide_image(progress)
+
     def close(self) -> None:
         """Remove the container."""
         self._running = None
@@ -222,8 +266,7 @@ def cache_volume(cluster: str) -> str:
     return f"{cluster}_haop_restic_cache"
 
 
-def store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | None = None) -> Store:
-    """Return the store of `[offsite]`, with its secrets from the variables of `.env`."""
+def _store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | None) -> Store:
     key_id, key, password = (variables.get(name, "") for name in Offsite.keys)
     return Store(
         path=offsite.store,
@@ -237,11 +280,3 @@ def store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | N
         password=password,
         as_of=as_of.astimezone(UTC).isoformat() if as_of else "",
     )
-
-
-def provide_image(progress: Progress) -> None:
-    """Build the guard's image, which has restic, if this machine lacks it."""
-    image = guard.image()
-    if not Docker().has_image(image["image"]):
-        with progress.step("build the image with restic") as report:
-            compose.build(image["image"], guard.image_folder(), image["arguments"], report)

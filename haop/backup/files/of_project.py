@@ -6,11 +6,11 @@
 import platform
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from haop.application.compose_project import ComposeProject
 from haop.application.stack import Database, Stack
 from haop.backup.config import Archive, Offsite, archive_with_files
-from haop.backup.files import jobs
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.protocol import PAIRED, REHEARSAL
 from haop.backup.files.records import SELECTION, Selection, Status
@@ -53,7 +53,7 @@ def task_for_command(project: Project, variables: Mapping[str, str], operator: O
         HaopError: the backup is on, but `haop up` has not selected the mounts.
     """
     if own_task := task(project, variables):
-        jobs.provide_image(operator)
+        own_task.repository.provide_image(operator)
         return own_task
     if recorded := status(project):
         if not project.spec.hosts or recorded.machine in {"", platform.node()}:
@@ -69,8 +69,9 @@ def repository(project: Project, variables: Mapping[str, str]) -> FileRepository
     folder = archive.repository if isinstance(archive, Archive) else None
     if spec.hosts and (selection := SELECTION.read(project)):
         folder = selection.repository
-    store = jobs.store_of(offsite, variables) if isinstance(offsite, Offsite) else None
-    return FileRepository(cluster=spec.name, cluster_id=variables[ID_KEY], store=store, folder=folder)
+    if isinstance(offsite, Offsite):
+        return replace(FileRepository.in_store(spec.name, variables[ID_KEY], offsite, variables), folder=folder)
+    return FileRepository(cluster=spec.name, cluster_id=variables[ID_KEY], store=None, folder=folder)
 
 
 def latest_selection(project: Project, variables: Mapping[str, str]) -> Selection | None:

@@ -64,6 +64,8 @@ class Take:
     missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
     rereads: bool = False  # also unchanged files
     checks: bool = False  # the repository's structure afterwards
+    is_behind_closed_folder: bool = False  # see `Selection`
+    takes_over: bool = False  # This machine has just become production, so any lock is that of its predecessor.
     inspection: Inspect | None = Inspect()  # None during a repair, which stores the missing data again
 
 

@@ -24,6 +24,7 @@ class Selection:
     databases: tuple[str, ...]  # the names of the mounts of services such as Redis
     machine: str = ""
     repository: str | None = None  # the folder for backups on this machine
+    is_behind_closed_folder: bool = False  # Other users cannot reach that folder, whatever its mode is.
     layout: dict[str, Any] = field(default_factory=dict)  # the fields of `Layout`; 0.5.0 did not store them
 
     def includes(self, location: str) -> bool:
@@ -58,6 +59,7 @@ class Status:
     emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
     names_loss: bool = False  # the newest snapshot lacks their files, and a restore of it says so
     is_paused: bool = False  # the database was last seen with other data than its backups
+    has_stood_by: bool = False  # This machine was a rehearsal or a follower at the newest snapshot, or since.
     new_mounts: tuple[str, ...] = ()
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
     damage: str = ""

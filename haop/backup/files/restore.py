@@ -10,7 +10,6 @@ from pathlib import Path, PurePosixPath
 from haop.application import data_mounts
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below
-from haop.backup.files import jobs
 from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import Manifest, Mount
@@ -86,7 +85,7 @@ def exists(location: str) -> bool:
 
 def list_snapshots(repository: Reader, time: datetime | None, progress: Progress) -> Listing:
     """List the repository's snapshots for a restore. `time` is that of its target, if the target is a time."""
-    jobs.provide_image(progress)
+    repository.provide_image(progress)
     with progress.step("list the snapshots of the files") as report:
         return repository.run(ListSnapshots(time.timestamp() if time else None), Listing, report)
 

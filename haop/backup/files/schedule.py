@@ -7,6 +7,7 @@ from dataclasses import replace
 from haop.backup.files.database_backups import DatabaseBackups, are_snapshots_paused
 from haop.backup.files.records import Status
 from haop.backup.files.retention import DAY
+from haop.backup.files.status import StatusStore
 from haop.backup.files.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
@@ -37,6 +38,13 @@ def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
             task.check(_ignore, reads_all=False)
 
 
+def stand_by(store: StatusStore) -> None:
+    """Record that another machine takes the snapshots now. This one takes over from it at its next snapshot."""
+    status = store.read()
+    if status.snapshot and not status.has_stood_by:
+        store.update(lambda old: replace(old, has_stood_by=True))
+
+
 def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float) -> set[str]:
     """Return the jobs that are due. Pure.
 
@@ -48,7 +56,8 @@ def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float
 
     archive, due = task.archive, set[str]()
     has_changed = status.selection != task.digest or not deployed.items() <= status.versions.items()
-    if has_changed or has_passed(archive.files_seconds, status.taken_at):
+    has_become_production = status.has_stood_by and not task.is_rehearsal
+    if has_changed or has_become_production or has_passed(archive.files_seconds, status.taken_at):
         due.add(SNAPSHOT)
     if status.taken_at and has_passed(DAY, status.pruned_at):
         due.add(PRUNE)

@@ -2,12 +2,14 @@
 
 import logging
 import math
+import os
 import platform
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
+from haop.application import data_mounts
 from haop.application.mount_names import unused_entries
 from haop.application.stack_record import stack_of
 from haop.backup.config import Archive, Offsite
@@ -17,7 +19,6 @@ from haop.backup.files.records import SELECTION, Selection, Status
 from haop.backup.files.selection import EXCLUDED
 from haop.backup.files.status import StatusStore, save_selection, saved_selection
 from haop.backup.files.task import INCOMPLETE, Task, with_problem
-from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker import file_workers
 from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Edit, Project, toml_text
@@ -47,7 +48,9 @@ def refresh(project: Project, variables: Mapping[str, str], archive: Archive, pr
         if stack := stack_of(project):
             latest = of_project.latest_selection(project, variables) or earlier
             selection = mounts.select(stack, archive.repository, archive.exclude, latest)
-            SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
+            folder = _local_folder(project, archive, earlier)
+            is_closed = bool(folder and data_mounts.is_private(os.path.realpath(folder)))
+            SELECTION.write(project, replace(selection, repository=folder, is_behind_closed_folder=is_closed))
             _report_changes(earlier, selection, archive.exclude)
             store.update(partial(_with_selection, selection=selection))
     if task := of_project.task(project, variables):
@@ -59,8 +62,8 @@ def refresh(project: Project, variables: Mapping[str, str], archive: Archive, pr
 
 def resume(task: Task, progress: Progress) -> None:
     """Let the schedule begin or go on with a task, on this machine. Snapshots in another repository do not count."""
-    jobs.provide_image(progress)
     repository = task.repository
+    repository.provide_image(progress)
     task.status.update(lambda status: _on_server(_resumed(status, repository.description), repository.server))
 
 
@@ -78,6 +81,12 @@ def continue_from(project: Project, restored: Manifest, ended: float) -> None:
         StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 
+def expect(project: Project, left_out: Manifest, ended: float) -> None:
+    """Let the first snapshot of a machine that was restored without its files notice the mounts that lack them."""
+    contents = emptied.of_manifest(left_out, math.ceil(ended))
+    StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
+
+
 def stop(project: Project) -> None:
     """Remove the timer's container, and that of a running job."""
     docker = Docker()
@@ -93,22 +102,22 @@ def turn_off(project: Project) -> None:
 
 
 def _with_selection(status: Status, selection: Selection) -> Status:
-    """Return the status without the mounts that the operator has removed or excluded. An emptied one stays."""
+    """Return the status without the mounts that the operator has removed or excluded. An emptied one stays.
+
+    Before a machine's first snapshot, the contents are those of a lost machine, whose services may not be here yet.
+    """
     chosen = selection.manifest.mounts
+    is_own = status.snapshot or status.loss or any(contents.left_in for contents in status.contents)
     return replace(
         status,
         new_mounts=(),
         latest=None,
         selection=status.selection if not status.latest or status.latest.manifest.mounts == chosen else "",
-        contents=tuple(contents for contents in status.contents if emptied.successor(contents, chosen)),
+        contents=tuple(contents for contents in status.contents if emptied.successor(contents, chosen) or not is_own),
     )
 
 
 def _resumed(status: Status, destination: str) -> Status:
-    if status.taken_at and status.destination != destination:
-        message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
-        _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
-
     def moved(contents: Sequence[emptied.Contents]) -> tuple[emptied.Contents, ...]:
         left = (replace(mount, left_in=mount.left_in or status.destination) for mount in contents)
         return tuple(replace(mount, left_in="") if mount.left_in == destination else mount for mount in left)

@@ -37,7 +37,6 @@ from haop.backup.files.survey import Survey, Surveyed
 from haop.clients.docker import file_workers, listing, volumes
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
-from haop.guard import config as guard
 
 SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # The keys of `Status.problems`.
 
@@ -59,6 +58,10 @@ class Task:
     def digest(self) -> str:
         """A digest that changes with the set of paths that `haop up` has selected."""
         return hashlib.sha256(ascii((*_paths(self.selection), self.archive.exclude)).encode()).hexdigest()
+
+    @property
+    def is_rehearsal(self) -> bool:
+        return REHEARSAL in self.tags
 
     def latest(self, status: Status) -> Selection:
         """Return the mounts of the newest snapshot, unless `haop up` has selected others since."""
@@ -104,6 +107,8 @@ class Task:
                 missing=tuple(mount.name for mount in selection.manifest.mounts if mount not in manifest.mounts),
                 rereads=rereads,
                 checks=checks,
+                is_behind_closed_folder=self.selection.is_behind_closed_folder,
+                takes_over=not self.is_rehearsal and (before.has_stood_by or not before.snapshot),
                 inspection=None if repairs else _inspection(before),
             )
             taken = self._store(job, report)
@@ -113,6 +118,7 @@ class Task:
             lambda status: replace(
                 _with_result(status, taken, ended),
                 taken_at=began,
+                has_stood_by=self.is_rehearsal,
                 wal_at_end=wal_at_end,
                 selection=self.digest,
                 latest=selection,
@@ -183,7 +189,8 @@ class Task:
         """Return the manifest with the mounts that exist, and with what the containers run."""
         docker, manifest, containers = Docker(), selection.manifest, observed.containers
         with closing(docker.client):
-            missing = [mount for mount in outermost(manifest.mounts) if not mount_exists(docker, mount)]
+            image = self.repository.image(docker)
+            missing = [mount for mount in outermost(manifest.mounts) if not mount_exists(docker, image, mount)]
             images = {**before.images, **observed.images(docker)}  # A service may have no container at the moment.
             inspected = listing.inspected(docker.client, map(dict, containers))
             settings = {service_of(container): settings_digest(details) for container, details in inspected}
@@ -235,7 +242,7 @@ class Task:
     def _prune_job(self, databases: Sequence[DatabaseBackups], status: Status) -> Prune | None:
         """Return the job that removes the expired snapshots; None if all must stay."""
         held = {contents.at for contents in (*status.emptied, *status.contents)}
-        if self.archive.keep_seconds is None or REHEARSAL in self.tags or emptied.UNKNOWN in held:
+        if self.archive.keep_seconds is None or self.is_rehearsal or emptied.UNKNOWN in held:
             return None
         if not self.stack.databases:
             return retention.without_database(self.archive, held, time.time())
@@ -260,10 +267,10 @@ def with_problem(status: Status, job: str, problem: str) -> Status:
     return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
 
 
-def mount_exists(docker: Docker, mount: Mount) -> bool:
-    """Return whether Docker's machine has the path or the volume."""
+def mount_exists(docker: Docker, image: str, mount: Mount) -> bool:
+    """Return whether Docker's machine has the path or the volume. Any image that it has will do."""
     if mount.location.startswith("/"):
-        return file_workers.has_folder(docker, guard.image()["image"], mount.location)
+        return file_workers.has_folder(docker, image, mount.location)
     return volumes.exists(docker.client, mount.location)
 
 

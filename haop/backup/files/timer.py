@@ -47,7 +47,7 @@ def start(task: Task) -> None:
         return
     worker = file_workers.Worker(
         name=name,
-        image=guard.image()["image"],
+        image=task.repository.image(docker),  # No prune removes the image of a container that runs.
         argv=("sh", "-c", _SCRIPT, "sh", str(min(scaled(_PAUSE_SECONDS), task.archive.files_seconds))),
         capabilities=("DAC_OVERRIDE",),
         network="host",  # it reaches etcd as the operator's commands do

@@ -1,14 +1,23 @@
-"""What the store does in `haop up`, in `haop status` and after `--offsite`. Only this module knows a cluster."""
+"""What the store does in `haop up`, `haop status` and `haop backup`, and after `--offsite`.
+
+Only this module knows a cluster.
+"""
 
 import logging
+import math
+import os
+import sys
+import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 
 from haop.backup import commands
 from haop.backup.config import Archive, Offsite
-from haop.backup.repository import Lineage
+from haop.backup.repository import Backup, Lineage
 from haop.backup.service import OffsiteStore, concise_errors
 from haop.backup.store import changes, evidence, recovery_file, verdict
 from haop.backup.store.access import PASSWORD
@@ -18,13 +27,16 @@ from haop.core.operations import desired_configuration, render
 from haop.core.operations.apply import save_edits
 from haop.core.operations.sidecar_restart import restart_sidecars
 from haop.core.operations.status import Assessment
-from haop.core.project import ENV, Edit, env_file, loading
-from haop.errors import DeadlineExceeded, HaopError
+from haop.core.project import CONFIG, ENV, Edit, env_file, loading, toml_text
+from haop.core.runtimes.local.runtime import LocalRuntime
+from haop.errors import DeadlineExceeded, Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
 from haop.model.hint import Hint
 from haop.model.offsite_verdict import OffsiteVerdict
+from haop.model.service import State
 from haop.model.status import ClusterStatus
+from haop.system import programs
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -33,6 +45,10 @@ from haop.system.waiting import wait_until
 _LOG = logging.getLogger(__name__)
 _CODES = frozenset({"offsite-password", "offsite-not-opened"})
 _FIRST_COPY_SECONDS = 150.0  # two rounds of the service, and the upload of a small backup
+_RETRY_SECONDS = 10.0  # After so long, `haop backup` ends the service's pauses again.
+_SLOWEST_KIBIBYTES = 32  # per second, of an upload for which that command still waits
+_GOES_ON = "the service goes on trying; see: haop logs --node offsite"
+_IS_RECENT_PYTHON = "import sys; sys.exit(sys.version_info < (3, 15))"
 
 
 def with_working_password(cluster: Cluster, progress: Progress) -> Cluster:
@@ -102,6 +118,7 @@ def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
     edited = cluster.edited(*planned.access.edits)
     if isinstance(offsite := edited.project.spec.sidecars[Offsite.name], Offsite) and offsite.drill_seconds is None:
         edited = edited.edited(drill_edit(is_on=True))
+    require_python(edited)
     render.check(edited.project, edited.stack())
     recovery_file.update(edited.project)
     recovery_file.save_untested(cluster.project)  # `.env` may have the only password of the present store
@@ -138,6 +155,59 @@ def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
                 hint="see why: haop logs --node offsite; then repeat this command",
             )
     return False
+
+
+def await_backup(cluster: Cluster, backup: Backup, progress: Progress) -> None:
+    """Wait until the store has a backup.
+
+    Raises:
+        Degraded: the offsite service does not run, fails also when it tries again, or takes unreasonably long.
+    """
+    store, hurried_at, has_failed = OffsiteStore.of(cluster), -math.inf, False
+    deadline = time.monotonic() + _FIRST_COPY_SECONDS + backup.kibibytes / _SLOWEST_KIBIBYTES
+    with progress.step("copy the backup to the offsite store") as report:
+        while not _has_backup(store, backup.id):
+            if time.monotonic() - hurried_at > _RETRY_SECONDS:
+                if cluster.runtime.state(Offsite.name).state is not State.RUNNING:
+                    raise _not_copied(backup, "the offsite service does not run", Hint("start it: haop up", "up"))
+                problem = _failure(cluster)
+                if (problem and has_failed) or time.monotonic() > deadline:
+                    raise _not_copied(backup, problem or "its upload takes too long", _GOES_ON)
+                report(problem or "")
+                with suppress(HaopError):  # The service then finds the backup in its next round.
+                    cluster.runtime.run_script(store.service, "hurry")
+                hurried_at, has_failed = time.monotonic(), bool(problem)
+            time.sleep(1)
+
+
+def _has_backup(store: OffsiteStore, backup: str) -> bool:
+    """The service reports only the highest ID, which after a correction of the clock is not that of the last backup."""
+    newest = commands.health(store.cluster, asks_primary=False).offsite_backup
+    if newest <= backup:
+        return newest == backup
+    with suppress(HaopError):  # The service reports a store that fails.
+        return any(stored.id == backup for lineage in store.lineages() for stored in lineage.repository.backups)
+    return False
+
+
+def _not_copied(backup: Backup, reason: str, hint: str) -> Degraded:
+    return Degraded(f"backup {backup.id} is in the repository, but not in the offsite store: {reason}", hint=hint)
+
+
+def require_python(cluster: Cluster) -> None:
+    """Refuse a store with local processes if the servers' user can run no Python for the store's program."""
+    if not isinstance(runtime := cluster.runtime, LocalRuntime):
+        return
+    own = os.path.realpath(sys.executable)
+    for python in (own, "python3"):  # These are the choices of `offsite.sh`.
+        with suppress(HaopError, OSError):
+            programs.run((python, "-IS", "-c", _IS_RECENT_PYTHON), run_as=runtime.run_as, cwd=Path("/"))
+            return
+    raise Refused(
+        f"the offsite service runs as the user {runtime.run_as.name}, who can run neither haop's Python ({own}) "
+        "nor a python3 of version 3.15 or newer",
+        hint="install Python 3.15 outside the home of any user, and put it on the PATH as python3",
+    )
 
 
 def _failure(cluster: Cluster) -> str | None:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.backup.config import archive_with_files
+from haop.backup.config import Offsite, archive_with_files
 from haop.cli.commands.changes import changes
 from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
@@ -47,19 +47,27 @@ def take(
 ) -> None:
     """Take a backup now, in addition to the scheduled ones; or list, verify, keep or remove backups.
 
-    If haop backs up the application's files, a snapshot of them follows. To restore a backup: haop restore.
+    If haop backs up the application's files, a snapshot of them follows. With an offsite store, the command
+    ends when the store has the backup. To restore a backup: haop restore.
 
     \b
-    Exit codes: 0 done, 1 failed, 2 refused, 3 the database is backed up, but not the files.
+    Exit codes: 0 done, 1 failed, 2 refused, 3 the database is backed up, but not the files, or not offsite.
     """
     if ctx.invoked_subcommand:
         return
     from haop.backup import commands
+    from haop.system.dialogue import on_interrupt
 
     cluster = open_cluster(ctx)
     backup = commands.take(cluster, Terminal())
     show(f"backup {backup.id}: {size(backup.kibibytes * 1024)}, full")
     _take_snapshot(cluster, backup.id, full=full)
+    if Offsite.name in cluster.project.spec.sidecars:
+        from haop.backup.store import hooks
+
+        with on_interrupt(Terminal().caution, lambda: "the backup is taken, and its upload goes on"):
+            hooks.await_backup(cluster, backup, Terminal())
+        show(f"backup {backup.id} is in the offsite store")
 
 
 def _take_snapshot(cluster: Cluster, name: str, *, full: bool = False) -> None:

@@ -121,7 +121,7 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
 
 def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) -> None:
     """Restore a file or folder of the application."""
-    from haop.restore.file import plan
+    from haop.restore.file_of_cluster import plan
 
     terminal = Terminal(yes)
     checks = Preflight(Kind.FILE, terminal)

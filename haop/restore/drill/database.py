@@ -12,6 +12,7 @@ from haop.backup.repository import Backup, Lineage
 from haop.backup.service import BackupService
 from haop.backup.store.access import StoreAccess
 from haop.clients.docker import images
+from haop.core.cluster import Cluster
 from haop.core.project import rendering
 from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.errors import HaopError
@@ -76,7 +77,14 @@ def require_room(lineage: Lineage, postgres: int, free: int, total: int) -> None
 
 
 def restore(
-    scratch: Scratch, access: StoreAccess, lineage: Lineage, primary: Primary, *, reserve: int, progress: Progress
+    cluster: Cluster,
+    scratch: Scratch,
+    access: StoreAccess,
+    lineage: Lineage,
+    primary: Primary,
+    *,
+    reserve: int,
+    progress: Progress,
 ) -> Copy:
     """Fetch, verify and recover the latest state as `haop restore machine` does, and check the result.
 
@@ -84,16 +92,18 @@ def restore(
         HaopError: the store's backups cannot be restored.
         NoRoom: the disk was too small after all.
     """
-    cluster = scratch.cluster
     service = cluster.sidecar(Archive.name)
     needs = Needs(
         purpose="server",
         reserve=reserve,
-        image=_image(scratch, primary),
+        image=_image(cluster, primary),
         capabilities=service.capabilities,
         platform=cluster.project.spec.compose.platform,
     )
-    with scratch.open(needs) as server, SandboxStore.opened(scratch, access, beside=server, reserve=reserve) as offsite:
+    with (
+        scratch.open(needs) as server,
+        SandboxStore.opened(cluster, scratch, access, beside=server, reserve=reserve) as offsite,
+    ):
         files = rendering.restore_files(cluster.project.spec)
         server.write({f"{server.shared}/{name}": text for name, text in files.items()})
         server.run("sh", "-c", _PREPARE, server.shared)
@@ -139,10 +149,9 @@ def _recover(scripts: _SandboxService, offsite: SandboxStore, lineage: Lineage, 
     )
 
 
-def _image(scratch: Scratch, primary: Primary) -> str:
+def _image(cluster: Cluster, primary: Primary) -> str:
     """Return the image that the primary runs, which has the extensions of its data."""
-    cluster = scratch.cluster
-    if scratch.docker and not cluster.project.spec.hosts:
+    if cluster.deployment.in_containers and not cluster.project.spec.hosts:
         containers = cluster.runtime.containers(primary.node)
         if found := containers.inspect(primary.node):
             return images.nearest(containers, found)

@@ -22,7 +22,7 @@ from haop.clients.docker import file_workers, volumes
 from haop.core.state.record import converted
 from haop.guard import config as guard
 from haop.model.text import abridged_list, counted
-from haop.restore.drill import files_worker, store
+from haop.restore.drill import files_worker
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
 from haop.restore.drill.scratch import Needs, Scratch
 from haop.restore.machine.emptied_mounts import StoredFiles
@@ -261,12 +261,13 @@ def _run[T](
     *,
     mounts: Mapping[str, str],
 ) -> T:
+    assert scratch.docker
     needs = Needs(
         purpose="files",
         reserve=reserve,
-        image=guard.image()["image"],
+        image=stored.repository.image(scratch.docker),
         capabilities=("CHOWN", "DAC_OVERRIDE", "FOWNER"),
-        network=store.network(scratch),
+        network=scratch.store_network,
         read_only=mounts,
     )
     with scratch.open(needs) as sandbox:

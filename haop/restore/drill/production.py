@@ -11,7 +11,7 @@ from haop.agent import maintenance
 from haop.clients.docker import helpers
 from haop.clients.postgres.connection import STALL_SECONDS, BoundedConnection, Unanswered, connected, query
 from haop.core.cluster import Cluster
-from haop.core.project import locks
+from haop.core.project import Project, locks
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
@@ -114,9 +114,8 @@ def _position(connection: BoundedConnection) -> Position:
     return Position(segment, Lsn.parse(lsn).position % size)
 
 
-def urgent_work(scratch: Scratch, *, is_scheduled: bool) -> str | None:
+def urgent_work(project: Project, scratch: Scratch, *, is_scheduled: bool) -> str | None:
     """Return the command or restore that is running, to which the drill yields."""
-    project = scratch.cluster.project
     if record := locks.command_record(project):
         return f"haop {record.get('command')} is running"
     if is_scheduled and locks.holder(OPERATOR_LOCK.path(project)):
@@ -128,7 +127,7 @@ def urgent_work(scratch: Scratch, *, is_scheduled: bool) -> str | None:
 
 
 @contextmanager
-def yielding(scratch: Scratch, primary: Primary | None, *, is_scheduled: bool) -> Iterator[None]:
+def yielding(project: Project, scratch: Scratch, primary: Primary | None, *, is_scheduled: bool) -> Iterator[None]:
     """Halt the drill as soon as a command or a restore runs, or the primary fails or changes.
 
     No session stays open: that would hold up a smart shutdown.
@@ -139,7 +138,7 @@ def yielding(scratch: Scratch, primary: Primary | None, *, is_scheduled: bool) -
         nonlocal looks, silences
         looks += 1
         with suppress(HaopError, OSError):  # without Docker the drill fails by itself
-            if work := urgent_work(scratch, is_scheduled=is_scheduled):
+            if work := urgent_work(project, scratch, is_scheduled=is_scheduled):
                 scratch.halt(work)
         if primary and (silences or not looks % _LOOKS_FOR_A_SESSION):
             try:

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, cast
 
 from haop.backup import repository
 from haop.backup.config import Archive, Offsite, archive_with_files
-from haop.backup.files import jobs
 from haop.backup.files.feature import task_of
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.status import StatusStore
@@ -22,6 +21,8 @@ from haop.clients.docker.containers import Containers
 from haop.clients.postgres.connection import Unanswered
 from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, ENV, Project, actor, differences, env_file, locks
+from haop.core.runtimes.local.runtime import LocalRuntime
+from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
@@ -29,7 +30,7 @@ from haop.restore.checks import room
 from haop.restore.drill import database, files, history, production, store
 from haop.restore.drill.production import Catalog, Primary
 from haop.restore.drill.records import FRUITLESS_DOWNLOADS, OPERATOR_LOCK, Downloads, OffsiteReport
-from haop.restore.drill.scratch import Halted, NoRoom, Scratch
+from haop.restore.drill.scratch import Halted, NoRoom, Processes, Scratch
 from haop.restore.drill.store import SandboxStore
 from haop.restore.machine import files as machine_files
 from haop.restore.machine import stored
@@ -74,10 +75,10 @@ def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, pr
     began = time.monotonic()
     with _scratch(cluster, variables, is_scheduled=occasion.is_scheduled) as scratch:
         primary = Primary.find(cluster)
-        steps = _Steps(scratch, variables, occasion, progress)
+        steps = _Steps(cluster, scratch, variables, occasion, progress)
         report = steps.report
         try:
-            with production.yielding(scratch, primary, is_scheduled=occasion.is_scheduled):
+            with production.yielding(cluster.project, scratch, primary, is_scheduled=occasion.is_scheduled):
                 steps.drill(primary)
             report.verdict = "missed" if report.problems else "passed"
         except (Halted, Unanswered, HostUnreachable) as error:
@@ -91,9 +92,9 @@ def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, pr
 def verify(cluster: Cluster, variables: Mapping[str, str], progress: Progress) -> OffsiteReport:
     """Verify every object that a lost machine needs as a stream, without a primary. Stores a failure, or its end."""
     with _scratch(cluster, variables, is_scheduled=False, compares=False) as scratch:
-        steps = _Steps(scratch, variables, Occasion(), progress)
+        steps = _Steps(cluster, scratch, variables, Occasion(), progress)
         try:
-            with production.yielding(scratch, None, is_scheduled=False):
+            with production.yielding(cluster.project, scratch, None, is_scheduled=False):
                 steps.verify()
         except Halted as error:
             raise Refused(f"the store was not verified: {error}", hint="repeat the command afterwards") from None
@@ -138,17 +139,26 @@ def _scratch(
         lock = locks.locked(project.records.parent, OPERATOR_LOCK.path(project), {"actor": actor()})
         if not (is_scheduled or stack.enter_context(lock)):
             raise Refused("another drill or verification reads the offsite store", hint="wait until it ends")
-        if (docker := docker_of(cluster)) and not project.spec.hosts:
+        name = f"{project.spec.name}-{'scheduled' if is_scheduled else 'offsite'}-drill"
+        if not (docker := docker_of(cluster)):
+            assert isinstance(cluster.runtime, LocalRuntime)
+            yield Scratch(Processes(NODE_FOLDERS.path(project), cluster.runtime.run_as), name)
+        elif project.spec.hosts:
+            yield Scratch(docker, name, store_network="host")
+        else:
             stack.enter_context(closing(docker.client))
-        yield Scratch(cluster, docker, f"{project.spec.name}-{'scheduled' if is_scheduled else 'offsite'}-drill")
+            network = project.spec.name if docker.have_networks(project.spec.name) else "bridge"
+            yield Scratch(docker, name, store_network=network)
 
 
 class _Steps:
     """The steps of one drill. Each adds to the report, and a fault of the store ends only its own step."""
 
-    def __init__(self, scratch: Scratch, variables: Mapping[str, str], occasion: Occasion, progress: Progress) -> None:
+    def __init__(
+        self, cluster: Cluster, scratch: Scratch, variables: Mapping[str, str], occasion: Occasion, progress: Progress
+    ) -> None:
         self._scratch, self._variables, self._occasion, self._progress = scratch, variables, occasion, progress
-        self._project, now = scratch.cluster.project, SYSTEM_CLOCK.now()
+        self._cluster, self._project, now = cluster, cluster.project, SYSTEM_CLOCK.now()
         self.report = OffsiteReport(
             id=f"{now:%Y%m%dT%H%M%S.%f}"[:-3] + "Z-offsite",
             at=now.isoformat(timespec="milliseconds"),
@@ -162,7 +172,7 @@ class _Steps:
 
     def drill(self, primary: Primary) -> None:
         """Commit, wait until the store has that commit, restore, and compare."""
-        with self._reporting(""), SandboxStore.opened(self._scratch, self._access()) as reader:
+        with self._reporting(""), SandboxStore.opened(self._cluster, self._scratch, self._access()) as reader:
             candidates = self._candidates(reader)
             before = primary.catalog()
             lineage, token = self._await_commit(reader, candidates, primary)
@@ -180,13 +190,13 @@ class _Steps:
                     self.report.method, self.report.caveat = "stream", f"{error}, {_PROVES_LESS}"
                     self._stream(reader, found.lineage)
             self.report.lacks += tuple(database.unlogged_tables(before))
-            self._check_files(reader, found, task_of(self._scratch.cluster))
+            self._check_files(reader, found, task_of(self._cluster))
             self._compare_configuration(reader, found)
 
     def verify(self) -> None:
         """Read the objects of the database and of the files."""
         self.report.method = "stream"
-        with self._reporting(""), SandboxStore.opened(self._scratch, self._access()) as reader:
+        with self._reporting(""), SandboxStore.opened(self._cluster, self._scratch, self._access()) as reader:
             for lineage in self._candidates(reader):
                 found = self._read(reader, lineage)
                 with self._reporting("the database cannot be restored: "):
@@ -262,7 +272,7 @@ class _Steps:
     def _restore(self, found: StoredProject, primary: Primary, before: Catalog, token: str, reserve: int) -> None:
         report, began = self.report, SYSTEM_CLOCK.now()
         copy = database.restore(
-            self._scratch, found.access, found.lineage, primary, reserve=reserve, progress=self._progress
+            self._cluster, self._scratch, found.access, found.lineage, primary, reserve=reserve, progress=self._progress
         )
         report.backup, report.read_bytes = copy.backup.id, copy.read_bytes
         report.restore_seconds, report.check_seconds = copy.restore_seconds, copy.check_seconds
@@ -291,11 +301,8 @@ class _Steps:
             if spec.container or spec.application.service:
                 self.report.lacks += ("the application's folder and volumes: files under [backup] is not true",)
             return
-        snapshots = FileRepository(
-            cluster=spec.name,
-            cluster_id=self._scratch.cluster.secrets.cluster_id,
-            store=jobs.store_of(access.offsite, access.variables),
-        )
+        cluster_id = self._cluster.secrets.cluster_id
+        snapshots = FileRepository.in_store(spec.name, cluster_id, access.offsite, access.variables)
         with self._reporting("the files cannot be restored: "):
             chosen = machine_files.choose(snapshots, found, Source(), self._progress)
             self.report.snapshot_age_seconds = max(0.0, time.time() - chosen.chosen.snapshot.began)

@@ -16,11 +16,9 @@ from pathlib import Path
 
 from haop.clients.docker import file_workers, sandbox
 from haop.clients.docker.containers import Containers
-from haop.core.cluster import Cluster
-from haop.core.runtimes.local.runtime import LocalRuntime
-from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs
+from haop.system.privileges import RunAs
 
 _VOLUME, _MEMORY = "/work", "/dev/shm/haop"  # noqa: S108 - the container's own memory
 _PIECE = 24_000  # characters; Linux limits a variable to 128 KiB
@@ -110,12 +108,21 @@ class Sandbox:
         return int(free) * 1024, int(total) * 1024
 
 
+@dataclass(frozen=True, slots=True)
+class Processes:
+    """Where the sandboxes of a machine without containers lie, and who runs their programs."""
+
+    folder: Path
+    run_as: RunAs
+
+
 class Scratch:
     """Opens the sandboxes of one drill, and ends them from any thread."""
 
-    def __init__(self, cluster: Cluster, docker: Containers | None, name: str) -> None:
-        """Prepare sandboxes whose names begin with `name`; without `docker`, for processes of this machine."""
-        self.cluster, self.docker, self._name = cluster, docker, name
+    def __init__(self, place: Containers | Processes, name: str, *, store_network: str = "none") -> None:
+        """Prepare sandboxes whose names begin with `name`. A container reaches the store from `store_network`."""
+        self._place, self._name, self.store_network = place, name, store_network
+        self.docker = None if isinstance(place, Processes) else place
         self._stops: list[Callable[[], None]] = []
         self._halted = ""
 
@@ -211,11 +218,10 @@ class Scratch:
     def _folder(
         self, _: ExitStack, name: str, needs: Needs, is_full: threading.Event
     ) -> tuple[Sandbox, Iterator[bytes], Callable[[], None]]:
-        runtime = self.cluster.runtime
-        assert isinstance(runtime, LocalRuntime)
-        own = NODE_FOLDERS.path(self.cluster.project) / f".{name}"
+        assert isinstance(self._place, Processes)
+        own, run_as = self._place.folder / f".{name}", self._place.run_as
         shared, alive = needs.beside.shared if needs.beside else f"{own}/shared", own / "alive"
-        start = partial(programs.stream, run_as=runtime.run_as, cwd=Path("/"))
+        start = partial(programs.stream, run_as=run_as, cwd=Path("/"))
 
         def execute(argv: Sequence[str], variables: Mapping[str, str], report: Report) -> str:
             with self._explained(is_full):
@@ -224,7 +230,7 @@ class Scratch:
                 return b"".join(start(gentle, report, environment=environment)).decode(errors="replace")
 
         def stop() -> None:
-            with runtime.run_as.files():
+            with run_as.files():
                 alive.unlink(missing_ok=True)
 
         holder = ("sh", "-c", _HOLDER + _LOCAL_CLEANUP, "sh", str(own), shared, str(needs.reserve // 1024))

@@ -12,6 +12,7 @@ from haop.backup.config import Offsite
 from haop.backup.repository import Backup, Lineage
 from haop.backup.service import OffsiteStore, concise_errors
 from haop.backup.store.access import StoreAccess
+from haop.core.cluster import Cluster
 from haop.core.project import rendering
 from haop.errors import HaopError
 from haop.restore.drill.production import Position, Primary
@@ -33,10 +34,9 @@ class SandboxStore(OffsiteStore):
     @classmethod
     @contextmanager
     def opened(
-        cls, scratch: Scratch, access: StoreAccess, *, beside: Sandbox | None = None, reserve: int = 0
+        cls, cluster: Cluster, scratch: Scratch, access: StoreAccess, *, beside: Sandbox | None = None, reserve: int = 0
     ) -> Iterator[Self]:
         """Open a sandbox that reaches the store. It fetches into the shared folder of the sandbox `beside`."""
-        cluster = scratch.cluster
         service = cluster.sidecar(Offsite.name)
         if scratch.docker:  # Over hosts, the drill may run on another host than the service.
             rclone_image = cluster.project.spec.sidecars[Offsite.name].image
@@ -47,7 +47,7 @@ class SandboxStore(OffsiteStore):
             beside=beside,
             image=str(service.image),
             capabilities=service.capabilities,
-            network=network(scratch),
+            network=scratch.store_network,
         )
         with scratch.open(needs) as sandbox:
             secrets = {"key_id": access.key_id, "key": access.key, "password": access.password}
@@ -101,14 +101,6 @@ class SandboxStore(OffsiteStore):
             missing = wal.gap or content.name(backup.timeline, following)
             raise HaopError(f"the store lacks WAL segment {missing}, which backup {backup.id} needs")
         return backup, int(self.run("verify", lineage.name, content.name(*wal.segments[0]), *content.chain(backup)))
-
-
-def network(scratch: Scratch) -> str:
-    """Return the network from which the offsite service reaches the store."""
-    spec = scratch.cluster.project.spec
-    if spec.hosts:
-        return "host"
-    return spec.name if scratch.docker and scratch.docker.have_networks(spec.name) else "bridge"
 
 
 def needed(lineage: Lineage) -> tuple[Backup, WalRun]:

@@ -12,7 +12,7 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
-from haop.backup.files import choice, jobs, restore
+from haop.backup.files import choice, restore, setup
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.restore import Place
@@ -22,7 +22,7 @@ from haop.backup.store.client import StoreClient
 from haop.clients.docker import volumes
 from haop.clients.docker.daemon import Docker
 from haop.core.operations import other_machine
-from haop.core.project import ENV, env_file
+from haop.core.project import ENV, Project, env_file
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
@@ -36,6 +36,7 @@ from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 TO_GET = "to get the backup's beside them: haop restore file PATH, with your target"
 _USUAL_DELAY_SECONDS = 900  # of the WAL in the store
@@ -156,14 +157,24 @@ def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFil
     spec, access = stored.spec, stored.access
     if spec and not archive_with_files(spec.sidecars):
         return None
-    store = jobs.store_of(access.offsite, access.variables, source.store_time)
-    repository = FileRepository(cluster=spec.name if spec else "haop", cluster_id="restore", store=store)
+    name = spec.name if spec else "haop"
+    repository = FileRepository.in_store(name, "restore", access.offsite, access.variables, source.store_time)
     try:
         if not (spec or StoreClient(access).run(*as_of(source.store_time), "has_files").strip()):
             return None
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
     return refilled(choose(repository, stored, source, operator), operator)
+
+
+def expect_later(project: Project, stored: StoredProject, source: Source, operator: Operator) -> None:
+    """Let this machine's snapshots name the last one with the files, for as long as they lack those.
+
+    Otherwise the next restore would take a snapshot of empty mounts for the application's latest state.
+    """
+    with tolerated("haop cannot tell whether this machine lacks files of the last snapshot", HaopError, OSError):
+        if left_out := find(stored, source, operator):
+            setup.expect(project, left_out.manifest, left_out.chosen.snapshot.ended)
 
 
 def choose(repository: FileRepository, stored: StoredProject, source: Source, progress: Progress) -> StoredFiles:

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
-from haop.backup.config import Archive, archive_with_files
+from haop.backup.config import Archive
 from haop.backup.repository import local_time
 from haop.core.operations import init, other_machine
 from haop.core.operations.other_machine import parse_spec
@@ -137,9 +137,6 @@ def make(
         files[edit.file] = edit.change(files[edit.file])
     if ID_KEY in env_file.values(files[ENV]):  # it names the state on one machine, and the old one may return
         files[ENV] = env_file.with_values(files[ENV], {ID_KEY: secrets.token_hex(8)})
-    if archive_with_files(spec.sidecars) and not request.with_files:
-        files[CONFIG] = toml_text.with_table(files[CONFIG], Archive.name, {"files": False})
-        changes.append("backup.files becomes false; once the application's files are here, turn it on again")
     found = None if awaits_files else application.plan(stored, files[CONFIG], root, request.image)
     config = repository_edit(repository).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)

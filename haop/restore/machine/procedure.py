@@ -125,6 +125,8 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
             data = _activate_database(cluster, chosen, begun, checks, operator, skips_ids=answers.skips_ids)
             if chosen.files:
                 chosen.files.fit_to_database(data.recovery, checks, operator)
+            elif not chosen.request.with_files:
+                files.expect_later(data.cluster.project, chosen.stored, chosen.request.source, operator)
             announce = partial(nodes.announce_writable, checks, operator)
             assessment = nodes.start(data, operator, on_writable=application.early if application else announce)
             nodes.verify(data, checks, operator)

@@ -27,8 +27,8 @@ class Files:
 
     def connect(self, url, variables, as_of=None):
         access = StoreAccess.from_variables({"OFFSITE_STORE": url, "OFFSITE_PASSWORD": "to open it", **variables})
-        store = jobs.store_of(access.offsite, access.variables, as_of)
-        self.repository = jobs.FileRepository(cluster=self.name, cluster_id="0123", store=store)
+        self.repository = jobs.FileRepository.in_store(self.name, "0123", access.offsite, access.variables, as_of)
+        self.repository.provide_image(NO_PROGRESS)
 
     def connect_s3(self, store, as_of=None):
         variables = {"OFFSITE_ENDPOINT": store.url, "OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY}
@@ -49,10 +49,15 @@ class Files:
         return described(site / "data")
 
 
+def revive_locks(store):
+    for version in store.bucket.object_versions.all():
+        if "/locks/" in version.key and version.size is None:  # without its delete marker, the lock is back
+            version.delete()
+
+
 @pytest.fixture
 def files(folder):
     require_compose()
-    jobs.provide_image(NO_PROGRESS)
     yield (made := Files(folder))
     docker("volume", "rm", "--force", jobs.cache_volume(made.name))
 

@@ -210,7 +210,7 @@ def test_moved_mount_is_followed_and_an_emptied_one_is_a_finding_until_it_is_ack
     assert stack.problems(0) == []
 
 
-def test_doctor_warns_of_snapshots_that_other_users_can_read(stack):
+def test_doctor_warns_of_snapshots_that_other_users_can_read_until_the_next_one(stack):
     def warns():
         return "other users can read the application's files" in stack.haop("doctor", code=None)
 
@@ -220,6 +220,8 @@ def test_doctor_warns_of_snapshots_that_other_users_can_read(stack):
         for each in folders:
             each.chmod(0o777)  # as exFAT shows them
         assert warns()
+        stack.haop("backup")  # It closes the snapshots again.
+        assert not warns()
     finally:
         for each, mode in folders.items():
             each.chmod(mode)

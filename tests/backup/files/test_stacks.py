@@ -13,16 +13,19 @@ from haop.application.stack import Database, Stack
 from haop.backup.config import Archive
 from haop.backup.files import jobs, mounts, replacement, restore, schedule, setup
 from haop.backup.files.choice import Choice
-from haop.backup.files.protocol import RetainedBackup
+from haop.backup.files.protocol import REHEARSAL, Prune, RetainedBackup
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
 from haop.clients.docker.daemon import Docker
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests.backup.files.application import described, fill, write
+from tests.backup.files.stores import files, revive_locks, store
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
+
+__all__ = ["files", "store"]  # fixtures
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -195,3 +198,28 @@ def test_single_container_shows_its_mounts_image_and_network(folder):
     assert observed.images(Docker())[name].id == docker("image", "inspect", "--format={{.Id}}", APP["image"]).strip()
     with pytest.raises(Refused, match="belongs to no Compose project"):
         mounts.select(Stack(name), str(folder), (), None)
+
+
+def test_machine_that_becomes_production_removes_the_locks_of_the_lost_one(folder, project, files, store):
+    fill(folder / "uploads")
+    deploy(folder, project, {"app": {**APP, "volumes": ["../uploads:/uploads"]}})
+    files.take()
+    files.repository.run(Prune(keep_seconds=3600), int, print)
+    revive_locks(store)  # The machine is lost during its prune.
+    successor = replace(files.repository, cluster=project.name, cluster_id="4567")
+    production = replace(task_for(folder, Stack(project)), repository=successor)
+    rehearsal = replace(production, tags={REHEARSAL: "yes"})
+
+    with pytest.raises(HaopError, match="another machine has locked the snapshots"):
+        rehearsal.take_snapshot([], print)
+    production.take_snapshot([], print)
+    production.prune([], print)
+
+    # A lock that comes later is that of a machine which runs.
+    files.repository.run(Prune(keep_seconds=3600), int, print)
+    revive_locks(store)
+    with pytest.raises(HaopError, match="another machine has locked the snapshots"):
+        production.take_snapshot([], print)
+
+    schedule.stand_by(production.status)  # It becomes a follower, and is promoted again.
+    production.take_snapshot([], print)

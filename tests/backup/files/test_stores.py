@@ -24,7 +24,7 @@ from haop.errors import HaopError
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests.backup.files.application import described, write
-from tests.backup.files.stores import files, store
+from tests.backup.files.stores import files, revive_locks, store
 from tests.backup.sftp import new_key
 from tests.backup.store import BUCKET, KEY
 from tests.bridge import docker_bridge
@@ -67,12 +67,6 @@ def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
 
     assert not files.take().refuses_deletion
     assert {method for method, url, _ in store.requests if "/locks/" in url} >= {"PUT", "DELETE"}
-
-
-def revive_locks(store):
-    for version in store.bucket.object_versions.all():
-        if "/locks/" in version.key and version.size is None:  # without its delete marker, the lock is back
-            version.delete()
 
 
 def test_lock_of_another_machine_stays_and_its_own_machine_removes_it(files, store):

@@ -14,7 +14,7 @@ def test_program_is_ended_at_the_reserve_and_its_files_are_removed():
     require_compose()
     name = f"scratch{secrets.token_hex(3)}"
     docker = Containers(name, name)
-    scratch, needs = Scratch(None, docker, name), {"image": "debian:trixie-slim"}
+    scratch, needs = Scratch(docker, name), {"image": "debian:trixie-slim"}
     with scratch.open(Needs(purpose="store", **needs)) as unwatched:
         free, _ = unwatched.disk()
         with pytest.raises(NoRoom), scratch.open(Needs(purpose="server", reserve=2 * free, **needs)) as watched:

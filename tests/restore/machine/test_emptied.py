@@ -1,11 +1,13 @@
 """A lost machine's mounts that were emptied come back from the last snapshot that has their files."""
 
+import re
 import shutil
 
 import pytest
 
 from tests.backup.files.application import add_application, described, fill, uploads, write
-from tests.restore.machine.machines import URL, lost_stack
+from tests.backup.files.snapshots import restored
+from tests.restore.machine.machines import URL, lost_stack, restore
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -33,8 +35,8 @@ def test_emptied_volume_folder_and_removed_volume_come_back_with_their_later_fil
     with lost_stack(["protect"], change, backup_code=3) as lost, lost.new_folder() as new:
         shutil.rmtree(lost.saved.parent / "outside")
 
-        restore = ("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")
-        outcome = new.haop(*restore, code=3)["outcome"]
+        command = ("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")
+        outcome = new.haop(*command, code=3)["outcome"]
 
         assert "has other versions: uploads/secret.key; " in outcome["missing"][0]["message"]
         notes = [each["message"] for each in outcome["notes"]]
@@ -45,3 +47,19 @@ def test_emptied_volume_folder_and_removed_volume_come_back_with_their_later_fil
         assert {name: facts for name, facts in described(uploads(new)).items() if name != "later.png"} == new.uploads
         paths = ("/state/2026/invoice.pdf", "/avatars/me.png", "/src/manage.py")
         assert new.docker("compose", "exec", "app", "cat", *paths) == "paida faceversion 2"
+
+
+def test_snapshots_go_on_after_a_restore_without_files_and_still_lead_to_those():
+    def change(stack):
+        add_application(stack)
+        write(uploads(stack) / "me.png", "a face")
+        stack.haop("protect", "db", "--backup-files", "--yes")
+
+    with lost_stack(["protect"], change) as lost, lost.new_folder() as new:
+        restore(new, "--no-files", "--production")
+
+        said = new.haop("backup", code=3)
+
+        assert "uploads had 1 file at " in said
+        at = re.search(r'--to-time "(.*?)"', said)[1]
+        assert (restored(new, "uploads", "--to-time", at) / "me.png").read_text() == "a face"

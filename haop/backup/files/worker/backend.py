@@ -6,6 +6,7 @@ that refuses deletions.
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Self
@@ -20,6 +21,7 @@ from haop.backup.store.remote import Store, rclone_variables
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs, state_file
 
+_OF_OTHERS = 0o077
 _KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
 
 
@@ -38,6 +40,24 @@ class Backend:
         environment = {**self.environment}
         environment["RESTIC_REPOSITORY"] = f"{environment['RESTIC_REPOSITORY'].rstrip('/')}/{name}"
         return replace(self, environment=environment, lister=self.lister.below(name))
+
+    def keep_private(self, *, is_behind_closed_folder: bool) -> None:
+        """Close a repository on this machine to other users, because it has no password.
+
+        Raises:
+            HaopError: its file system has no modes, and no folder above it is closed.
+        """
+        if not self.folder:
+            return
+        (top := self.folder / FILE_SNAPSHOTS).mkdir(0o700, exist_ok=True)
+        if top.stat().st_mode & _OF_OTHERS:
+            with suppress(PermissionError):  # exFAT refuses that, and other file systems ignore it.
+                top.chmod(0o700)
+        if top.stat().st_mode & _OF_OTHERS and not is_behind_closed_folder:
+            raise HaopError(
+                "all users could read the snapshots, because the disk for backups has no modes: mount it "
+                "below a folder that other users cannot enter, or add an offsite store"
+            )
 
 
 def connect(store: Store | None, *, writes: bool) -> Backend:
@@ -118,7 +138,7 @@ def _ssh_options(store: Store) -> list[str]:
 
 def _rclone_environment(store: Store) -> dict[str, str]:
     variables = rclone_variables(store, key_file=_KEY, known_hosts=_KNOWN_HOSTS)
-    # rclone 1.60 would ask for the version of each upload, which Cloudflare R2 refuses.
+    # An old rclone would ask for the version of each upload, which Cloudflare R2 refuses.
     return variables | {"HOME": WORK, "RCLONE_LOW_LEVEL_RETRIES": "2", "RCLONE_S3_NO_HEAD": "true"}
 
 

@@ -73,7 +73,7 @@ class BucketLister(Lister):
 
 @dataclass(frozen=True)
 class SftpLister(Lister):
-    """A folder of an SFTP server. It uses OpenSSH as restic does: rclone 1.60 needs every key of the host."""
+    """A folder of an SFTP server. It uses OpenSSH as restic does, so both accept the same keys."""
 
     argv: tuple[str, ...]
     environment: Mapping[str, str] = field(repr=False)

@@ -36,7 +36,7 @@ class _LockFilter(BaseHTTPRequestHandler):
 def serve_earlier_versions(remote: str, environment: Mapping[str, str]) -> str:
     """Serve a remote that has `version_at`, and return the URL for restic; "" if the store has no versions.
 
-    rclone 1.60 applies that time only to listings. Its server remembers the objects that it has listed.
+    An old rclone applies that time only to listings. Its server remembers the objects that it has listed.
     """
     try:
         programs.run(("rclone", "lsf", remote), environment=environment)
@@ -60,7 +60,7 @@ def serve_without_locks(remote: str, environment: Mapping[str, str]) -> str:
     """
     # Only for the parts of an upload does rclone compute the checksum that a locked bucket demands.
     options = {"RCLONE_S3_UPLOAD_CUTOFF": "0", "RCLONE_S3_UPLOAD_CONCURRENCY": "1"}
-    # rclone 1.60 would read an object that it has uploaded by its version, which Cloudflare R2 refuses.
+    # An old rclone would read an object that it has uploaded by its version, which Cloudflare R2 refuses.
     _start_rclone(remote, {**environment, **options}, "--cache-objects=false")
     server = ThreadingHTTPServer((_LOOPBACK, 0), _LockFilter)
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -85,6 +85,10 @@ class Restic:
         listed = (entry for each in output.documents if isinstance(each, list) for entry in each)
         return sorted(map(_snapshot, listed), key=lambda each: each.began)
 
+    def remove_all_locks(self) -> None:
+        """Remove the locks of all machines. A lost machine's lock would refuse snapshots or prunes for 30 minutes."""
+        self.run("unlock", "--remove-all", accepted=[NO_REPOSITORY, NO_KEY])
+
     def _attempt(self, arguments: tuple[str, ...], fills: Path | None) -> Output:
         output = Output()
 
@@ -128,7 +132,7 @@ class Restic:
         locks = [each for each in self.run("list", "locks", "--no-lock").lines if re.fullmatch(r"[0-9a-f]{64}", each)]
         own = f'"hostname": "{socket.gethostname()}",'
         if locks and all(own in self.run("cat", "lock", "--no-lock", each).lines for each in locks):
-            self.run("unlock", "--remove-all")
+            self.remove_all_locks()
 
 
 def literal(path: str) -> str:

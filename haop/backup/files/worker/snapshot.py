@@ -27,6 +27,9 @@ _MOST_ATTEMPTS = 3
 
 def take(repositories: Repositories, job: Take) -> Taken:
     """Copy the SQLite files, write the manifest, and let restic store both with the mounts."""
+    repositories.newest.backend.keep_private(is_behind_closed_folder=job.is_behind_closed_folder)
+    if job.takes_over:
+        repositories.newest.remove_all_locks()
     restic = repositories.for_snapshot(job.inspection) if job.inspection else repositories.newest
     tops = [each.path for each in outermost(job.manifest.mounts)]
     skipped = {*job.skipped, *(f"{each}/{STAGING}" for each in tops)}

@@ -5,7 +5,6 @@ uploaded. The file's first line is "STORE LINEAGE", where STORE is a digest of t
 "FOLDER NAME SIZE" and "reached SEGMENT".
 """
 
-import hashlib
 import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
@@ -13,6 +12,7 @@ from typing import NamedTuple
 from haop.backup.repository import Backup
 from haop.backup.store.remote import Store
 from haop.backup.store.rules import uploads
+from haop.backup.store.rules.digest import short_digest
 from haop.backup.store.rules.objects import FOLDERS, Listing, backups_with_data, path_in
 from haop.model.lsn import Lsn
 
@@ -79,8 +79,8 @@ def first_lack(
 def heading(store: Store, lineage: str) -> str:
     """Return the first line of `offsite.stored`."""
     server = f"{store.sftp.user} {store.sftp.host} {store.sftp.port}" if store.sftp else ""
-    digest = hashlib.sha256(f"{store.path} {store.endpoint} {server}\n".encode()).hexdigest()
-    return f"{digest[:16]} {lineage}"
+    digest = short_digest(f"{store.path} {store.endpoint} {server}\n".encode())
+    return f"{digest} {lineage}"
 
 
 def record(first_line: str, reached: str, listings: Iterable[Listing]) -> str:

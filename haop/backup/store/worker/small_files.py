@@ -1,11 +1,11 @@
 """Uploads the small files at the top of the repository, and the project's configuration."""
 
-import hashlib
 import shutil
 from contextlib import suppress
 
 from haop.backup.store.failures import StoreFailed
 from haop.backup.store.rules import uploads
+from haop.backup.store.rules.digest import short_digest
 from haop.backup.store.rules.objects import CONFIGURATION, METADATA, TOP
 from haop.backup.store.worker import log
 from haop.backup.store.worker.inventory import Inventory
@@ -46,7 +46,7 @@ def upload_configuration(session: Session, inventory: Inventory) -> None:
     file = session.settings.secrets / "configuration.json"
     is_given = file.exists()
     content = file.read_bytes() if is_given else b"{}\n"
-    digest = hashlib.sha256(content).hexdigest()[:16]
+    digest = short_digest(content)
     if digest != inventory.configuration_digest:
         session.timers.forget(CONFIGURATION)
         inventory.configuration_digest = digest
