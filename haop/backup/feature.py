@@ -168,11 +168,12 @@ class BackupFeature(Feature):
         """Yield the problems of each repository whose service runs."""
         spec = cluster.project.spec
         found = archives(spec.sidecars)
-        if spec.rehearsal:
+        if spec.rehearsal and found:  # A copy has no backups, and stays a rehearsal.
             yield Finding(
                 code="rehearsal",
                 severity=Severity.INFO,
-                message="this project is a rehearsal: it sends no heartbeat, and deletes nothing in the offsite store",
+                message="this project is a rehearsal: it sends no heartbeat, deletes nothing in the offsite store, "
+                "runs no jobs, and reaches no foreign server",
                 hint=Hint("if it replaces production: haop restore machine --production", "restore"),
             )
         if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:

@@ -60,7 +60,8 @@ def open_cluster(
     _warn_of_broken_folder(wanted.project)
     _require_allowed(ctx, wanted.project, changing, locking)
     cluster = Cluster.of(wanted.project)
-    project_folder = _check_for_copied_folder(ctx, cluster)
+    only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
+    project_folder = _refuse_copied_folder(ctx, cluster.project, is_changing=bool(changing) and not only_looks)
     if "steers guard" in policy.traits:
         migration.migrate_if_needed(cluster.project)
     if not (changing and locking):
@@ -71,7 +72,6 @@ def open_cluster(
     ctx.with_resource(
         command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing, needs=locking.lock)
     )
-    only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
     if not only_looks:
         from haop.migration import files
 
@@ -105,10 +105,13 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
 
     if as_root and os.geteuid() == 0 and (owner := privileges.controlling_user(root := project.find(folder(ctx)))):
         with owner.files():
-            return project.load(root)
+            loaded = project.load(root)
+            _refuse_copied_folder(ctx, loaded)
+            return loaded
     loaded = _read(enter_project(ctx), reads).project
     _warn_of_broken_folder(loaded)
     _require_cluster_if_needed(ctx, loaded)
+    _refuse_copied_folder(ctx, loaded)
     return loaded
 
 
@@ -116,9 +119,11 @@ def enter_project(ctx: typer.Context) -> Path:
     """Return the project folder, after restoring a lost state directory. Root switches to its owner, and says so."""
     from haop.core import project
     from haop.core.operations import lost_state_directory
+    from haop.core.project import private_folder
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
+    private_folder.separate_copy(root)
     if "reports lost state" not in _policy(ctx).traits:
         lost_state_directory.refill(root)
     return root
@@ -159,17 +164,15 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> DesiredConfigur
     return desired_configuration.read(opened, has_data=has_data)
 
 
-def _check_for_copied_folder(ctx: typer.Context, cluster: Cluster) -> Path | None:
-    """Refuse or warn in a copied folder. Return the cluster's project folder, if the command needs to know it."""
+def _refuse_copied_folder(ctx: typer.Context, project: Project, *, is_changing: bool = False) -> Path | None:
+    """Refuse a command that acts on the cluster, if the folder is a copy. Return the main folder, if it was found."""
     policy = _policy(ctx)
-    if not policy.concerns_copied_folder(ctx.params):
+    if not (is_changing or policy.needs_main_folder(ctx.params)):
         return None
-    from haop.cli.copied_folder import require_project_folder, warn_of_copied_folder
+    from haop.cli.copied_folder import require_main_folder
 
-    project_folder = require_project_folder(cluster, policy, ctx.params)
-    if policy.in_copied_folder != "runs":
-        warn_of_copied_folder(cluster.project, _command(ctx))
-    return project_folder
+    destroys = policy.destroys_with(ctx.params) or bool(ctx.params.get("prune"))
+    return require_main_folder(project, _command(ctx), destroys=destroys)
 
 
 def _has_lost_its_nodes(project: Project) -> bool:

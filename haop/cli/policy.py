@@ -13,16 +13,9 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 type Place = Literal["follower", "protected container"]
-type InCopiedFolder = Literal[
-    "runs",
-    "warns",  # that it uses the original's nodes
-    "checks nodes",  # it starts nodes: it warns, and is refused if those would be a second cluster
-    "checks configuration",  # it applies the folder: it is also refused if that drops a node or expires backups
-]
 type Trait = Literal[
     "creates state directory",  # so it finds out by itself whether the cluster can have one
     "ends with status",  # which prints the findings about the folder
-    "erases origins",  # it replaces the containers or files that show from where an earlier release has run
     "ignores unfinished work",  # an interrupted operation does not refuse it
     "reports lost state",  # other commands first restore a lost state directory
     "steers guard",  # it writes records without the lock, also beside another command
@@ -56,15 +49,16 @@ class Policy:
         also_on: where the command opens a project that is no ordinary cluster. Elsewhere it is refused.
         lock: what it needs to take the cluster's lock over several hosts; None if it never passes `changing` to
             `open_cluster`.
-        destroys: whether it deletes or replaces data or backups. A copied folder then refuses it.
-        in_copied_folder: what happens in a copy of the project's folder when it destroys nothing.
+        destroys: whether it deletes or replaces data or backups.
+        in_copied_folder: whether a copy of the project's folder refuses it, or when. A copy also refuses each call
+            that destroys something, steers the guard, or takes the lock for a change.
         traits: the exceptions that it needs.
     """
 
     also_on: tuple[Place, ...]
     lock: LockNeeds | None
     destroys: bool | When
-    in_copied_folder: InCopiedFolder
+    in_copied_folder: Literal["runs", "refused"] | When
     traits: tuple[Trait, ...]
 
     def __call__(self, function: F) -> F:
@@ -81,6 +75,8 @@ class Policy:
         """Return whether the command deletes or replaces data or backups with these parameters."""
         return self.destroys.holds(parameters) if isinstance(self.destroys, When) else self.destroys
 
-    def concerns_copied_folder(self, parameters: Mapping[str, Any]) -> bool:
-        """Return whether it matters to the command that its folder may be a copy."""
-        return self.destroys_with(parameters) or self.in_copied_folder != "runs" or "erases origins" in self.traits
+    def needs_main_folder(self, parameters: Mapping[str, Any]) -> bool:
+        """Return whether a copied folder refuses the command with these parameters, even if it takes no lock."""
+        rule = self.in_copied_folder
+        is_refused = rule.holds(parameters) if isinstance(rule, When) else rule != "runs"
+        return is_refused or self.destroys_with(parameters) or "steers guard" in self.traits

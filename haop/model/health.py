@@ -246,7 +246,7 @@ def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:
 def _removal_hint(spec: ClusterSpec) -> str:
     """Return the hint that removes the data of the wrong node; a volume cannot be moved aside."""
     if spec.deployment.in_containers:
-        return f"haop down; docker volume rm {spec.name}_NODE"
+        return f"haop down; docker rm --force {spec.name}-keeper; docker volume rm {spec.name}_NODE"
     return "stop it and move .haop/local/NODE/data away"
 
 

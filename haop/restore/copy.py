@@ -16,7 +16,6 @@ from haop.backup.config import Archive, Offsite
 from haop.backup.records import FETCHED_BACKUPS
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService, OffsiteStore
-from haop.clients.postgres.connection import connected, query
 from haop.core.cluster import Cluster
 from haop.core.operations import down, init, placement, render, up
 from haop.core.operations.apply import apply
@@ -69,11 +68,7 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     report_unlogged(cluster, "in the copy", checks, operator)
     if recovery:
         report_remarks(recovery, checks, operator)
-    if servers := _foreign_servers(cluster):
-        operator.warn(
-            f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
-            "before you use the copy, give these servers another address there, with ALTER SERVER",
-        )
+    checks.note(f"the copy runs no jobs, and reaches no foreign server, while its {CONFIG} has rehearsal = true")
     checks.note(f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes")
     return Restored(cluster, assessment, summary)
 
@@ -134,24 +129,6 @@ def _reads_store(source: Cluster, request: CopyRequest) -> bool:
     return True
 
 
-def _foreign_servers(cluster: Cluster) -> list[str]:
-    """Return the foreign servers that have a user mapping, each with its database.
-
-    They keep production's addresses and logins.
-    """
-    if not (primary := cluster.engine.observe().primary):
-        return []
-    found = list[str]()
-    with tolerated("the copy's foreign servers were not examined"):
-        with cluster.connected(primary.name) as session:
-            databases = session.execute(query("addons/unreplicated/databases")).fetchall()
-        for (database,) in databases:
-            with connected(primary.endpoint, replace(cluster.accounts.admin, database=database)) as session:
-                servers = session.execute("SELECT DISTINCT srvname::text FROM pg_user_mappings ORDER BY 1")
-                found += [f"{name} of {database}" for (name,) in servers]
-    return found
-
-
 @contextmanager
 def _new_project(source: Cluster, request: CopyRequest) -> Iterator[Cluster]:
     folder, existed = request.folder.resolve(), request.folder.exists()
@@ -206,12 +183,12 @@ def _files(source: Cluster, folder: Path, request: CopyRequest) -> dict[str, str
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
-    parameters |= _without_jobs(parameters.get("shared_preload_libraries", ""))
     compose = replace(spec.compose, image=request.image, platform=old.compose.platform)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles, hba=old.hba)
     files = rendering.project_files(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
     carried = {*_ROLES, *secret_settings.keys(parameters).values()}
+    files[CONFIG] = toml_text.with_key(files[CONFIG], "cluster", "rehearsal", value=True)
     files[ENV] = env_file.with_values(
         files[ENV], {key: value for key, value in source.secrets.values.items() if key in carried}
     )
@@ -241,26 +218,6 @@ def _lasting_image(source: Cluster, postgres: int) -> str:
     name = f"haop-copy:{postgres}-{image.removeprefix('sha256:')[:12]}"
     containers.tag(image, name)
     return name
-
-
-def _without_jobs(preloaded: str) -> dict[str, str]:
-    """Return the settings that keep the preloaded libraries from running jobs.
-
-    A retention job would drop the restored rows.
-
-    >>> _without_jobs("timescaledb, pg_partman_bgw")
-    {'timescaledb.max_background_workers': '0', 'shared_preload_libraries': 'timescaledb'}
-    """
-    settings: dict[str, str] = {}
-    if "pg_cron" in preloaded:
-        # Older versions of pg_cron lack the first setting; with the second, their jobs cannot log in.
-        settings |= {"cron.launch_active_jobs": "off", "cron.use_background_workers": "off"}
-    if "timescaledb" in preloaded:
-        settings["timescaledb.max_background_workers"] = "0"
-    if "pg_partman_bgw" in preloaded:  # this library is only the worker
-        others = (each.strip() for each in preloaded.split(",") if "pg_partman_bgw" not in each)
-        settings["shared_preload_libraries"] = ",".join(others)
-    return settings
 
 
 def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsite) -> Cluster:

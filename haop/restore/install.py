@@ -15,7 +15,7 @@ from haop.core.project import Project
 from haop.core.project.audit import record
 from haop.core.state.records import replacement
 from haop.core.state.records.begun_restore import BEGUN_RESTORE, BegunRestore
-from haop.restore import sequences
+from haop.restore import isolation, sequences
 from haop.restore.access import trial
 from haop.restore.access.records import DUE_PASSWORDS
 from haop.restore.outcome import Check
@@ -52,6 +52,8 @@ def stage(recovery: Recovery, destination: Destination, checks: Preflight, progr
     checks.check_recovered(recovery)
     if destination.skips_ids and recovery.has_sequences:
         sequences.skip_ahead(cluster, node, progress)
+    if cluster.project.spec.rehearsal:
+        isolation.begin(cluster, node, recovery.settings.get("shared_preload_libraries", ""), progress)
 
 
 def activate(

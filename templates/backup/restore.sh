@@ -320,10 +320,7 @@ finish() {  # the note for the history file
     rm -f "$folder/backup_label.old" "$folder/tablespace_map.old"
     if [ "$purpose" = separate ]; then sed -i '/^archive_/d' "$private/auto.conf"; fi
     cat "$private/auto.conf" >"$folder/postgresql.auto.conf"
-    if [ "$purpose" = separate ] && [ -f "$folder/haop-image.conf" ]; then  # a copy neither archives nor runs jobs
-        sed -i "/^archive_/d; /^cron[.]launch_active_jobs /d
-            /^shared_preload_libraries .*pg_cron/a cron.launch_active_jobs = 'off'" "$folder/haop-image.conf"
-    fi
+    if [ "$purpose" = separate ] && [ -f "$folder/haop-image.conf" ]; then sed -i '/^archive_/d' "$folder/haop-image.conf"; fi
     if [ "$1" ]; then
         for other in $(seq 2 "$HAOP_HIGHEST"); do
             name=$(printf '%08X.history' "$other")

@@ -5,8 +5,6 @@ import sys
 from tests import support, terminal
 from tests.backup.support import archived, await_archived, cleaned_up, take_backup
 
-REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DATA WRAPPER remote;
-    CREATE USER MAPPING FOR shop SERVER billing"""
 SEQUENCES = """CREATE SEQUENCE public.numbers; CREATE SEQUENCE public.unused; CREATE SEQUENCE public.short AS smallint;
     CREATE SEQUENCE public.imported RESTART 5000000; CREATE SEQUENCE public.wheel MAXVALUE 9 CYCLE"""
 # An index of a C library with versions on one without, in a database that allows no new tables.
@@ -18,11 +16,10 @@ UNFIT_INDEX = """CREATE COLLATION public.sorted (locale = 'C');
 AFTER_THE_SKIP = {"numbers": 100001, "unused": 100001, "short": 16384, "imported": 5100000, "wheel": 1}
 
 
-def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(runtime, haop, folder):
+def test_restores_name_emptied_unlogged_tables(runtime, haop, folder):
     with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
         where = ("-C", str(shop.project.root))
         support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
-        support.sql(shop, "db1", REMOTE, database="shop")
         support.sql(shop, "db1", SEQUENCES, database="shop")
         support.sql(shop, "db1", UNFIT_INDEX, database="shop")
         take_backup(shop)
@@ -39,7 +36,6 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         done = haop(*where, "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
         with cleaned_up(folder / "staging"):
             assert (done.code, "empty in the copy: shop.public.baskets" in done.err) == (0, True), done
-            assert "the same remote data as production's: billing of shop" in done.err
             assert "rebuilt 1 index: public.words_word_key" in done.out
 
         assert haop(*where, "down", "--volumes", "--yes").code == 0

@@ -1,16 +1,14 @@
-"""No command in a copy of the project's folder deletes or replaces the original's data or backups."""
+"""No command in a copy of the project's folder acts on the original's cluster."""
 
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
-from haop.cli.commands.cluster import up
-from haop.cli.copied_folder import require_project_folder
+from haop.application import releases
 from haop.cli.policy import Policy
-from haop.core.cluster import Cluster
-from haop.core.project import applied, audit, load, project_folder
-from haop.core.state.records import replacement
+from haop.core.project import load, project_folder
 from tests import support
 from tests.backup.support import with_repository
 from tests.cli.runnable import RUNNABLE
@@ -27,6 +25,11 @@ REFUSED = (
     "restore table orders --latest", "restore file a", "restore cluster --latest",
     "restore machine --production",
     "salvage remove x", "up", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
+)  # fmt: skip
+ACTING = (
+    "psql", "dsn", "down", "restart db1", "switchover", "failover", "render", "backup", "backup keep x",
+    "restore-point x", "acknowledge", "doctor --fix", "drill heal", "drill restore", "guard pause", "guard resume",
+    "guard stop", "guard uninstall", "promote",
 )  # fmt: skip
 PROBE = "salvage remove --older 1d --yes"
 
@@ -53,16 +56,15 @@ def test_every_destructive_command_is_tried_here():
     assert [name for name in destructive if not any(each.startswith(name) for each in REFUSED)] == []
 
 
-def test_destructive_commands_are_refused_in_a_copy(shop):
+def test_commands_that_act_on_the_cluster_are_refused_in_a_copy(shop):
     copy = copy_of(shop)
-    for command in (*REFUSED, "restart db1", "switchover", "failover"):  # they would start the copy's stale data
+    for command in (*REFUSED, *ACTING):
         assert_refused(copy, shop, command)
 
 
 @pytest.mark.parametrize("command", ["psql", "dsn", "down"])
-def test_a_command_in_a_copy_says_that_it_uses_the_original(shop, haop, command):
+def test_a_command_runs_in_the_main_folder_and_after_a_take_over(shop, haop, command):
     copy = copy_of(shop)
-    assert f"is a copy of {shop}, so haop {command} uses that cluster" in haop("-C", str(copy), command).err
     assert "is a copy" not in haop("-C", "shop", command).err
     assert haop("-C", str(copy), "join", "--take-over").code == 0
     assert "is a copy" not in haop("-C", str(copy), command).err
@@ -102,46 +104,29 @@ def test_an_original_with_a_typo_is_protected(shop):
     assert_refused(copy, shop, PROBE)
 
 
+@pytest.mark.parametrize("runtime", ["compose", "hosts"])
+def test_a_copy_neither_starts_nor_stops_nor_queries_containers(folder, runtime):
+    copy = copy_of(shop := started(folder, runtime))
+    for command in ("up", "restart db2", "down", "psql"):
+        assert_refused(copy, shop, command)
+
+
+def test_a_copy_with_another_id_does_not_write_into_the_backups(folder):
+    copy = copy_of(shop := started(folder, "compose"))
+    edit(copy / ".env", "CLUSTER_ID=", "CLUSTER_ID=0")
+    assert_refused(copy, shop, "up")
+
+
 @pytest.mark.parametrize(
-    ("file", "pattern", "new"),
+    ("newest_first", "expected"),
     [
-        (".env", "CLUSTER_ID=", "CLUSTER_ID=0"),
-        ("haop.toml", r"(?m)^times = \[\]", 'keep = "1d"'),
-        ("haop.toml", r"(?m)^times = \[\]", "minimum = 1"),
+        ([], None),
+        ([("running", "/srv/2"), ("running", "/srv/1")], "/srv/2"),
+        ([("created", "/srv/copy"), ("running", "/srv/1")], "/srv/1"),
+        ([("exited", "/srv/2"), ("exited", "/srv/1")], "/srv/2"),
     ],
 )
-def test_up_in_a_copy_does_not_endanger_the_backups(folder, file, pattern, new):
-    copy = copy_of(shop := started(folder, "compose"))
-    edit(copy / file, pattern, new)
-    assert_refused(copy, shop, "up")
-    assert_refused(copy, shop, "restart db2")
-
-
-@pytest.mark.parametrize("change", ["ports", "retention", "records"])
-def test_up_in_a_copy_over_hosts_neither_moves_nor_empties_the_original(folder, change):
-    copy = copy_of(shop := started(folder, "hosts"))
-    if change == "records":
-        replacement.begin(load(copy), "restore", are_older=True, is_other_cluster=False)
-    elif change == "ports":
-        edit(copy / "haop.toml", rf"port = {load(copy).spec.nodes[0].port}\b", "port = 15432")
-    else:
-        edit(copy / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
-    if change in {"ports", "retention"}:  # else the edit would count as what the copy has applied
-        files = {name: (shop / name).read_bytes() for name in ("haop.toml", ".env")}
-        applied.publish(load(copy).applied.parent, files)
-    assert_refused(copy, shop, "up")
-
-
-def test_release_with_outdated_records_applies_its_configuration_over_hosts(folder):
-    release = copy_of(shop := started(folder, "hosts"))
-    edit(shop / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
-    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {}) == shop
-
-
-def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
-    release = copy_of(shop := started(folder, "hosts"))
-    edit(release / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
-    audit.record(load(release), "up", "")
-    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {}) == shop
-    audit.record(load(shop), "up", "")
-    assert_refused(release, shop, "up")
+def test_a_stack_runs_from_the_folder_of_its_newest_container(newest_first, expected):
+    label = "com.docker.compose.project.working_dir"
+    containers = [{"State": state, "Labels": {label: folder}} for state, folder in newest_first]
+    assert releases.last_deployed(containers) == (expected and Path(expected))

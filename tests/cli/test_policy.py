@@ -20,5 +20,6 @@ def test_no_field_of_a_policy_has_a_default():
 
 def test_a_condition_names_only_parameters_of_its_command():
     for name, command in RUNNABLE.items():
-        if isinstance(when := Policy.of(command.callback).destroys, When):
+        policy = Policy.of(command.callback)
+        for when in (rule for rule in (policy.destroys, policy.in_copied_folder) if isinstance(rule, When)):
             assert {*when.given, *when.unless} <= {parameter.name for parameter in command.params}, name

@@ -205,8 +205,9 @@ def test_an_adopted_stack_works_before_and_after_its_first_up(commit, folder):
         stack.compose("up", "--detach", "--wait")
         assert stack.await_sql(ROWS) == "1000"
         with support.folder() as elsewhere:
-            CURRENT.run(deployed := copy_of(folder, elsewhere / "next"), "up")
-            assert "extends" not in lines.read_text() + (deployed / lines.name).read_text()
+            assert_refused(copy_of(folder, elsewhere / "next"), stack.project, "up")
+        CURRENT.run(folder, "up")
+        assert "extends" not in lines.read_text()
         fail_over(stack)
         assert stack.await_sql(ROWS) == "1000"
         CURRENT.run(folder, "adopt", "--undo", "--yes")  # by the release's record of the adoption

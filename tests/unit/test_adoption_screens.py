@@ -102,12 +102,12 @@ def test_plan_without_a_terminal_fits_and_has_the_undo_for_the_present_folder(ha
     [
         ([("data", SERVER.data), (ANONYMOUS, "/var/lib/postgresql")], {"old-stack"}),
         ([("/srv/data", SERVER.data), (ANONYMOUS, "/var/lib/postgresql")], set()),
-        ([(ANONYMOUS, SERVER.data), ("data", "/var/lib/postgresql")], {"old-stack", "anonymous-volume"}),
+        ([(ANONYMOUS, SERVER.data), ("data", "/var/lib/postgresql")], {"old-stack"}),
     ],
 )
 def test_notes_on_deletion_concern_the_volume_with_the_data(mounts, codes):
     old = replace(OLD, mounts=tuple(Mount(source, at, anonymous=source == ANONYMOUS) for source, at in mounts))
-    assert {each.code for each in adoption(old, in_place=False).remarks} & {"old-stack", "anonymous-volume"} == codes
+    assert {each.code for each in adoption(old, in_place=False).remarks} & {"old-stack"} == codes
 
 
 @pytest.mark.parametrize("option", ["--nodes 3", "--backup b", "--name other", "--database other", "--first-port 2000"])

@@ -40,7 +40,7 @@ KEYS = [
     ("cluster.environment", "production", MOVE),
     ("cluster.name", "shop", NEITHER),
     ("cluster.postgres", 18, BOTH),
-    ("cluster.rehearsal", True, MOVE),
+    ("cluster.rehearsal", True, BOTH),
     ("cluster.runtime", COMPOSE, ("copy",), COMPOSE),
     ("cluster.runtime", HOSTS, MOVE, HOSTS),
     ("cluster.sync_strict", True, MOVE),

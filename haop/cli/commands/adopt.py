@@ -287,6 +287,7 @@ def _plan(
 ) -> tuple[Path, AdoptionPlan | AdoptionRecord]:
     """Plan the adoption; that of a protected container goes on with its folder, name and backups."""
     from haop.core.project import location
+    from haop.restore import isolation
     from haop.steps.adoption import plan as planning
     from haop.steps.adoption.facts import AdoptionPlan
     from haop.steps.protect import conversion, ladder
@@ -299,6 +300,7 @@ def _plan(
         return planning.plan(container, base, directory, options, Terminal())
     ctx.find_root().obj = root
     cluster = open_cluster(ctx, reads=Reads.FOLDER)
+    isolation.require_none(cluster, "adopt")
     name, protection = cluster.project.spec.name, ladder.protection_of(cluster.project.spec)
     if late.name not in {None, name} or late.backup not in {None, Path(protection.backup or "").resolve()}:
         message = f"{container} is protected as {name}, with backups in {protection.backup}; the cluster keeps both"
@@ -376,11 +378,13 @@ def _ask_to_stop_with_stack() -> bool:
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.cli.output import adopt as results
     from haop.core.operations import switchover
+    from haop.restore import isolation
     from haop.steps.adoption import request, undo
     from haop.steps.drift import alter_system, comparison
     from haop.steps.protect import ladder
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
+    isolation.require_none(cluster, "adopt --undo")
     root, name = cluster.project.root, cluster.project.spec.name
     haop = request.command_prefix(root)
     with request.folder_in_hints(haop):

@@ -39,7 +39,7 @@ def register(root: typer.Typer) -> None:
 
 
 @app.callback(invoke_without_command=True)
-@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.BACKUP, 1)
 def take(
     ctx: typer.Context,
@@ -169,7 +169,7 @@ def verify(
 
 
 @app.command()
-@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="refused", traits=())
 def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """Never remove a backup, however old it is.
 
@@ -232,7 +232,7 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
         show(f"removed {snapshots} of the files' snapshots")
 
 
-@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.BACKUP, 3)
 def restore_point(
     ctx: typer.Context,

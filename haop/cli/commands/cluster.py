@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _CARRY_EDITS = (
     "Write into haop.toml what was changed by ALTER SYSTEM, or in the Compose service of an adopted database. "
-    "A terminal asks; --yes alone carries nothing."
+    "A terminal asks; --yes alone carries the settings that need no restart."
 )
 _ACCEPT_LOSS = "Over several hosts: start although a host that does not answer may have later data."
 
@@ -36,8 +36,8 @@ def register(app: typer.Typer) -> None:
     also_on=("follower", "protected container"),
     lock="etcd may be down",
     destroys=False,
-    in_copied_folder="checks configuration",
-    traits=("creates state directory", "ends with status", "erases origins"),
+    in_copied_folder="refused",
+    traits=("creates state directory", "ends with status"),
 )
 @listed(Task.START, 2)
 @habits.hints(
@@ -156,9 +156,7 @@ def _start(
         return cluster, use_lone_volume(cluster, doubt, terminal)
 
 
-@Policy(
-    also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks configuration", traits=("erases origins",)
-)
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.MAINTAIN, 2)
 @habits.hints(
     {
@@ -208,8 +206,8 @@ def restart(
     also_on=("follower", "protected container"),
     lock="etcd may be full",
     destroys=When(given=("volumes",)),
-    in_copied_folder="warns",
-    traits=("erases origins", "ignores unfinished work", "stops cluster"),
+    in_copied_folder="refused",
+    traits=("ignores unfinished work", "stops cluster"),
 )
 @listed(Task.MAINTAIN, 1)
 @habits.hints(

@@ -43,7 +43,7 @@ def register(app: typer.Typer) -> None:
     app.command()(dsn)
 
 
-@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="warns", traits=())
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.CONNECT, 1)
 @habits.hints({"": "name one node; the database and the role are options: haop psql NODE -d DATABASE -U ROLE"})
 def psql(
@@ -119,7 +119,7 @@ def psql(
         raise typer.Exit(code)
 
 
-@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="warns", traits=())
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.CONNECT, 2)
 def dsn(
     ctx: typer.Context,

@@ -10,7 +10,7 @@ from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, load_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show, styled
-from haop.cli.policy import Policy
+from haop.cli.policy import Policy, When
 from haop.errors import HaopError
 
 
@@ -93,7 +93,7 @@ def check(
     also_on=("follower", "protected container"),
     lock=None,
     destroys=False,
-    in_copied_folder="runs",
+    in_copied_folder=When(given=("fix",)),
     traits=("reports lost state",),
 )
 @listed(Task.DIAGNOSE, 1)

@@ -11,7 +11,7 @@ from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import enter_project, load_project, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import Result, show, verbatim
-from haop.cli.policy import Policy
+from haop.cli.policy import Policy, When
 from haop.errors import HaopError
 
 if TYPE_CHECKING:
@@ -150,7 +150,13 @@ def stop(ctx: typer.Context) -> None:
 
 
 @app.command()
-@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder=When(unless=("only_print",)),
+    traits=(),
+)
 def install(
     ctx: typer.Context,
     only_print: Annotated[bool, typer.Option("--print", help="Print the systemd unit, change nothing.")] = False,
@@ -186,7 +192,7 @@ def install(
 
 
 @app.command()
-@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="refused", traits=())
 def uninstall(ctx: typer.Context) -> None:
     """Remove the guard's systemd unit or crontab line.
 

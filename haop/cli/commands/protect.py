@@ -136,6 +136,9 @@ def protect(
     cluster = open_cluster(ctx, changing="protect", reads=Reads.APPLIED if undo else Reads.FOLDER)
     cluster = command.directed_at(cluster, found) if found else cluster
     if undo:
+        from haop.restore import isolation
+
+        isolation.require_none(cluster, "protect --undo")
         _undo(cluster, Terminal(yes), dry_run=dry_run, as_json=as_json)
     elif accept_data:
         _accept_data(cluster, Terminal(yes), dry_run=dry_run, as_json=as_json)

@@ -483,7 +483,8 @@ def copy(
     """Start a copy from the backups, for staging or to rehearse a disaster.
 
     The copy is a new project on this machine, with its own name, ports and passwords, and the data of the latest state
-    or of a target. It has no backups, no offsite store and no notifications. This cluster need not run.
+    or of a target. It has no backups, no offsite store and no notifications, runs no jobs, and reaches no foreign
+    server. This cluster need not run.
 
     \b
     Exit codes: 0 done, 1 failed, 2 refused, 3 done, but the status of the copy has warnings.

@@ -24,7 +24,7 @@ def register(app: typer.Typer) -> None:
     app.command()(acknowledge)
 
 
-@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks nodes", traits=())
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder=When(unless=("dry_run",)), traits=())
 @listed(Task.MAINTAIN, 3)
 def switchover(
     ctx: typer.Context,
@@ -80,7 +80,7 @@ def switchover(
     show(results.switchover(plan, warnings, waiting, done=not dry_run), as_json)
 
 
-@Policy(also_on=(), lock="etcd may be down", destroys=False, in_copied_folder="checks nodes", traits=())
+@Policy(also_on=(), lock="etcd may be down", destroys=False, in_copied_folder=When(unless=("dry_run",)), traits=())
 @listed(Task.FAILURE, 1)
 def failover(
     ctx: typer.Context,
@@ -242,7 +242,7 @@ def _standby(node: str | None, to: str | None) -> str | None:
     return to if node is None else node
 
 
-@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="refused", traits=())
 @listed(Task.FAILURE, 6)
 def acknowledge(ctx: typer.Context) -> None:
     """Acknowledge a loss of commits, logical slots or files.

@@ -126,8 +126,8 @@ def join(
 
     On one machine it writes the files that the folder lacks, as the last haop up has applied them: haop.toml, .env,
     the certificates and stack/. With Docker Compose the whole folder may be lost; if the current one has other files,
-    the project gets a sub-folder with the cluster's name. Only the cluster's main folder may delete or replace data and
-    backups; use --take-over in a folder that has replaced the main one, never in a copy for staging.
+    the project gets a sub-folder with the cluster's name. Only the cluster's main folder may act on the cluster; use
+    --take-over in a folder that has replaced the main one, never in a copy for staging.
 
     Over several hosts, run it in a copy of the project folder, as git has it. It reads what git does not hold, .env and
     the keys of the cluster's CA, over ssh from one of the hosts, and admits this machine's address in
@@ -158,7 +158,7 @@ def join(
     lock="etcd may be full",
     destroys=False,
     in_copied_folder="runs",
-    traits=("creates state directory", "erases origins"),
+    traits=("creates state directory",),
 )
 @listed(Task.MAINTAIN, 5)
 def render(

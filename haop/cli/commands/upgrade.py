@@ -28,7 +28,7 @@ def _major(text: str) -> int:
     lock="etcd may be down",
     destroys=When(unless=("check",)),  # without options it may resume a major upgrade
     in_copied_folder="runs",
-    traits=("erases origins",),
+    traits=(),
 )
 @listed(Task.MAINTAIN, 4)
 def upgrade(

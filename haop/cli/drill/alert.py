@@ -15,7 +15,7 @@ def add_to_group(app: typer.Typer) -> None:
     app.command()(alert)
 
 
-@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks nodes", traits=())
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="refused", traits=())
 def alert(
     ctx: typer.Context,
     names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Alerts; default: all.")] = None,

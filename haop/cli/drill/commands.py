@@ -184,7 +184,7 @@ def suite(
     also_on=("protected container",),
     lock="needs etcd",
     destroys=False,
-    in_copied_folder="checks configuration",
+    in_copied_folder="refused",
     traits=(),
 )
 def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False) -> None:

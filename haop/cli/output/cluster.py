@@ -56,6 +56,4 @@ def stopped(project: Project, services: Sequence[str], *, volumes: bool) -> Resu
         lines.append(f"kept the adopted volume {kept}: it belongs to the application")
     if volumes and salvage.list_folders(project):
         lines.append("kept the discarded WAL, which has rows of these data: haop salvage list")
-    if services and not volumes and project.spec.deployment.in_containers:
-        lines.append(styled("until the next haop up, a prune of volumes can delete the data", "yellow", err=True))
     return Result(lines)

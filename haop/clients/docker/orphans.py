@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from docker.errors import NotFound
 
+from haop.clients.docker import placeholder_containers
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
@@ -63,5 +64,6 @@ def remove(containers: Containers, project: str, name: str) -> None:
         if found := containers.inspect(name):
             containers.client.remove_container(found["Id"], force=True)
         if has_volume:
+            placeholder_containers.release_data(containers)
             with suppress(NotFound):
                 containers.client.remove_volume(f"{project}_{name}")

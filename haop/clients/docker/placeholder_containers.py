@@ -4,7 +4,7 @@ There is one for each image. A prune does remove the stopped containers, which a
 definitions. Those may have passwords, so no label has them: monitoring tools publish labels.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from haop.clients.docker import definitions, helpers, images, temporary
@@ -70,6 +70,31 @@ def keep_volume(containers: Containers, image: str, volume: str) -> None:
 
 def release_volume(containers: Containers, volume: str) -> None:
     helpers.remove_labelled(containers, f"{_PLACEHOLDER}={volume}")
+
+
+def keep_data(containers: Containers, services: Iterable[str], image: str) -> None:
+    """Keep the volumes of a cluster in use while it has no containers, until `release_data`.
+
+    The placeholder has the image of the first of these services that has a container, or else `image`. It belongs to
+    no stack. Without any image or volume there is none.
+    """
+    client, name = containers.client, _data_placeholder(containers)
+    wanted = [*(found["Image"] for found in map(containers.inspect, services) if found), image]
+    with translate_errors(f"start the placeholder container {name}"):
+        if client.containers(filters={"label": f"{_PLACEHOLDER}={name}"}):
+            return
+        binds = _binds(containers, containers.adopted.values())
+        if binds and (present := next(filter(containers.has_image, wanted), None)):
+            release_data(containers)  # It was stopped.
+            client.start(_create_idle(containers, name, present, {"binds": binds}, {_PLACEHOLDER: name}))
+
+
+def release_data(containers: Containers) -> None:
+    helpers.remove_labelled(containers, f"{_PLACEHOLDER}={_data_placeholder(containers)}")
+
+
+def _data_placeholder(containers: Containers) -> str:
+    return f"{containers.project}-keeper"
 
 
 def _binds(containers: Containers, others: Collection[str]) -> list[str]:

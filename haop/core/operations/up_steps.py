@@ -11,7 +11,7 @@ from haop.core.engines.base import Distributed, Restorable, ignore_event
 from haop.core.operations import declared, placement, post_restore, render, sizing, status
 from haop.core.operations.apply import apply, record_applied
 from haop.core.operations.sidecar_restart import restart_sidecars
-from haop.core.project import claims, guard_hold, intent
+from haop.core.project import claims, deleted_releases, guard_hold, intent
 from haop.core.project.audit import AuditOutcome, audited
 from haop.core.project.placement import PlacementFailed
 from haop.core.state.records import replacement
@@ -101,8 +101,10 @@ class _Up:
                     outcome = self._begin_audit(audit)
                     outcome.detail, outdated = self._start_services(services, new_nodes, outdated)
                 record_applied(self._cluster)
+                self._cluster.runtime.release_data()
                 self._clean_up_interrupted_command()
                 self._prune(outcome)
+                deleted_releases.clean_up(self._cluster.project)
                 self._start_features()
                 if not self._cluster.project.spec.zero_loss:  # it takes effect only with the post-restore tasks
                     self._report_writable()

@@ -2,8 +2,8 @@
 
 The project folder then has symbolic links with these names. An image or a container gets only the links.
 
-Each private folder belongs to one project folder. A copied project folder has its original's links, so `settle` gives
-it a private folder of its own before haop changes anything.
+Each private folder belongs to one project folder. A copied project folder has its original's links, so its first
+command gives it a private folder of its own.
 """
 
 import errno
@@ -20,6 +20,7 @@ from pathlib import Path
 
 from haop.core.project.names import ENV
 from haop.core.state.record import DOT_HAOP, locked_folder
+from haop.core.state.records.configuration import APPLIED_CONFIGURATION
 from haop.errors import BadConfiguration, Refused
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -128,7 +129,17 @@ def settle(root: Path) -> None:
         if not folder.is_dir():
             _LOG.warning("%s is missing; %s gets a new private folder", folder, root)
         is_usable = folder.parent.is_dir() and folder.parent.stat().st_uid == os.geteuid()
+        is_edited = _is_edited_since_link(root / ENV, folder)
         _move(root, folder.parent if is_usable else parent_outside([root.parent]))
+        if is_edited:
+            _take_edit_back(folder)
+
+
+def separate_copy(root: Path) -> None:
+    """Give a copied project folder a private folder of its own, if it still has the links of its original."""
+    with suppress(OSError):  # The command may only read, and one that writes calls `settle`.
+        if (folder := of(root)) and folder.stat().st_uid == os.geteuid() and not _may_keep(folder, root):
+            settle(root)
 
 
 def unlink(root: Path) -> None:
@@ -153,6 +164,22 @@ def delete(root: Path) -> list[Path]:
             folder.rmdir()
     unlink(root)
     return kept
+
+
+def abandoned_beside(own: Path) -> list[Path]:
+    """Return this user's private folders beside `own` to which their project folders no longer lead."""
+    return [
+        folder
+        for folder in sorted(own.parent.iterdir())
+        if folder != own and (root := owner(folder)) and folder.stat().st_uid == os.geteuid() and of(root) != folder
+    ]
+
+
+def remove_if_empty(folder: Path) -> None:
+    """Remove a private folder that has nothing but the link to its project folder."""
+    if [path.name for path in folder.iterdir()] == [_OWNER]:
+        (folder / _OWNER).unlink()
+        folder.rmdir()
 
 
 def move_file(path: Path, folder: Path) -> None:
@@ -195,6 +222,28 @@ def _may_keep(folder: Path, root: Path) -> bool:
         return False
     last = owner(folder)
     return last is None or of(last) != folder or last.samefile(root)
+
+
+def _is_edited_since_link(link: Path, folder: Path) -> bool:
+    """Return whether this user's file in a private folder was written after a copied link to it was made."""
+    if _linked_folder(link) != folder or not link.exists():
+        return False
+    return link.stat().st_uid == os.geteuid() and link.stat().st_mtime_ns > link.lstat().st_ctime_ns
+
+
+def _take_edit_back(folder: Path) -> None:
+    """Give a private folder the applied `.env` again: the edit may have been meant for the copied project folder."""
+    env, applied = folder / ENV, APPLIED_CONFIGURATION.path(folder / DOT_HAOP) / ENV
+    if not applied.is_file() or (content := applied.read_bytes()) == env.read_bytes():
+        return
+    state_file.replace(aside := _aside(env), env.read_bytes(), mode=0o600)
+    state_file.replace(env, content, mode=0o600)
+    _LOG.warning(
+        "%s was edited while it was shared with this copy: the copy keeps the edit, and the original has its applied "
+        "values again; if the edit was meant for the original, take it from %s",
+        (owner(folder) or folder) / ENV,
+        aside,
+    )
 
 
 def _is_settled(root: Path) -> bool:
@@ -242,7 +291,11 @@ def _fill(folder: Path, root: Path) -> None:
 
 
 def _set_aside(path: Path) -> None:
-    path.rename(path.with_name(f"{path.name}.{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}"))
+    path.rename(_aside(path))
+
+
+def _aside(path: Path) -> Path:
+    return path.with_name(f"{path.name}.{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}")
 
 
 def _rename(source: Path, target: Path) -> bool:

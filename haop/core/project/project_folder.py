@@ -1,8 +1,8 @@
 """Distinguishes a cluster's project folder from copied folders on the same machine.
 
-The project folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere
-does not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts each
-operator has a project folder: a clone from git gets a new record with `haop join`, and a copy has that of its original.
+The project folder is the one from which the cluster was first started, for as long as it exists, or until another one
+takes over. Over several hosts each operator has a project folder: a clone from git gets a new record with `haop join`,
+and a copy has that of its original.
 """
 
 import json
@@ -66,17 +66,6 @@ def write(project: Project, folder: Path | None) -> None:
     for each in _record_folders(project):
         if PROJECT_FOLDER.read(each) != wanted:
             PROJECT_FOLDER.write(each, wanted)
-
-
-def has_same_nodes(project: Project, folder: Path) -> bool:
-    """Return whether the project and the project in `folder` operate the same containers.
-
-    A copy of a local project has nodes of its own.
-    """
-    with suppress(BadConfiguration, OSError):
-        if other := peek(folder):
-            return project.state_directory is not None and other.state_directory == project.state_directory
-    return project.state_directory is not None
 
 
 def _record_folders(project: Project) -> list[Path]:

@@ -262,6 +262,10 @@ class Runtime(Protocol):
         """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return False
 
+    def release_data(self) -> None:
+        """Remove what has protected the volumes from a prune since `down`; the nodes use them again."""
+        return
+
     def remove_placeholders(self) -> None:
         """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         return

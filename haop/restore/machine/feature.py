@@ -12,11 +12,16 @@ from haop.system.progress import Progress
 
 class LostMachineFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Record that a server runs on the restored data. A `haop up` ends the restore with that.
+        """End the isolation of a former rehearsal, and record that a server runs on the restored data.
 
-        The restore itself keeps its record until it has started the application, so that it can be repeated.
+        A `haop up` ends the restore with that. The restore itself keeps its record until it has started the
+        application, so that it can be repeated.
         """
+        from haop.restore import isolation  # noqa: PLC0415 - `haop status` loads this module
+
         project = cluster.project
+        if not project.spec.rehearsal:
+            isolation.end(cluster, progress)
         if not STORE_RESTORE.exists(project):
             return
         begun = STORE_RESTORE.read_if_intact(project)

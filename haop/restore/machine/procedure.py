@@ -28,7 +28,10 @@ from haop.steps.protect import swap
 from haop.steps.protect.runtime import ContainerRuntime
 from haop.system.dialogue import Operator, on_interrupt
 
-_REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
+_REHEARSAL = (
+    "until you confirm that it replaces production, it sends no heartbeat, deletes nothing in the store, runs no jobs, "
+    "and reaches no foreign server"
+)
 _START = {True: "start the application", False: "ask before starting the application; with --yes it stays stopped"}
 _IDS = {
     None: f"unless you decline, {sequences.SKIPPED}",

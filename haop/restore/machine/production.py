@@ -17,7 +17,10 @@ def plan(cluster: Cluster) -> str:
     name = cluster.project.spec.name
     if not cluster.project.spec.rehearsal:
         return f"{name} is production already; start what does not run"
-    return f"make {name} production: it sends the heartbeat, and deletes expired backups in the store"
+    return (
+        f"make {name} production: it sends the heartbeat, deletes expired backups in the store, reaches its foreign "
+        "servers, and runs its jobs, after a restart if those need one"
+    )
 
 
 def check(cluster: Cluster, checks: Preflight, operator: Operator) -> str | None:
@@ -41,9 +44,9 @@ def check(cluster: Cluster, checks: Preflight, operator: Operator) -> str | None
 
 
 def confirm(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:
-    """Start the heartbeat, and let the offsite service prune. Safe to repeat."""
+    """Start the heartbeat and the jobs of the database, and let the offsite service prune. Safe to repeat."""
     was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(rehearsal_edit(is_rehearsal=False))
-    assessment = up.up(cluster, operator, operator.consent)
+    assessment = up.up(cluster, operator, (lambda _plan: True) if was_rehearsal else operator.consent)
     if was_rehearsal:
         record(cluster.project, "restore --production", "this project replaces production")
     return cluster, assessment

@@ -9,7 +9,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.core.cluster import Cluster
 from haop.core.operations.apply import save_edits
-from haop.core.project import CONFIG, Edit, guard_hold
+from haop.core.project import CONFIG, Edit, guard_hold, load
 from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.core.state.records.failover import PAUSE_DOWN
 from haop.errors import Refused
@@ -32,7 +32,7 @@ def require_same_folder(override: Override, root: Path) -> None:
 def apply_rename(
     cluster: Cluster, record: AdoptionRecord, progress: Progress, *, successor: Path | None = None
 ) -> Cluster:
-    """Write a renamed folder's paths and Compose project name, and return the updated cluster. Idempotent.
+    """Write the paths and project name of a renamed folder or a new release, and return the cluster. Idempotent.
 
     If the cluster has moved to the folder `successor`, the override keeps naming that folder.
     """
@@ -45,14 +45,19 @@ def apply_rename(
     with progress.step(f"follow the folder from {old} to {new}"):
         relocated = relocation.after_rename(root, override)
         project = relocated.project
-        _remove_containers_with_mounts_in(cluster, old)
-        networks = cluster.project.spec.compose.networks
-        cluster = cluster.edited(
-            Edit(CONFIG, partial(relocation.relocated_config, old=override.project, new=project, networks=networks))
-        )
-        cluster = save_edits(cluster)  # before the record, which alone knows the former path
+        if relocation.has_former_release(override, root):
+            applied, volume = load(root).spec.compose, record.taken.volume
+            edit = partial(relocation.config_of_release, old=override.project, new=project, applied=applied)
+        else:
+            _remove_containers_with_mounts_in(cluster, old)
+            networks, volume = (
+                cluster.project.spec.compose.networks,
+                relocation.moved_path(record.taken.volume, old, new),
+            )
+            edit = partial(relocation.relocated_config, old=override.project, new=project, networks=networks)
+        cluster = save_edits(cluster.edited(Edit(CONFIG, edit)))  # before the record, which alone knows the former path
         relocated = relocation.write_names(replace(relocated, copy=_backup_path(override, root)), successor or root)
-        data_volume = replace(record.taken, volume=relocation.moved_path(record.taken.volume, old, new))
+        data_volume = replace(record.taken, volume=volume)
         is_marked = record.is_marked and project.name == override.project.name  # else it has another volume
         replace(
             record, override=relocation.with_project_folder(relocated, root), taken=data_volume, is_marked=is_marked

@@ -415,13 +415,6 @@ def _volume_remarks(old: OldContainer, data_volume: AdoptedVolume) -> Iterator[R
             "`down --volumes` there deletes the volume, unless it is in use or external",
             hint=hint,
         )
-    if is_anonymous:
-        yield Remark(
-            code="anonymous-volume",
-            message="its volume is anonymous: while the cluster is down, `docker rm -v` deletes it, and so does "
-            "`docker volume prune` once the old container is gone",
-            hint="do not run these commands",
-        )
 
 
 def _reader_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:

@@ -12,6 +12,7 @@ from haop.steps.drift.comparison import Definition, Drift, definition_of, is_sam
 from haop.steps.drift.keys import SETTING
 
 _DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit, vartype FROM pg_settings"
+_RELOADABLE = "SELECT lower(name) FROM pg_settings WHERE context NOT IN ('postmaster', 'internal')"
 
 
 def drifts(cluster: Cluster, status: ClusterStatus) -> list[Drift]:
@@ -47,6 +48,14 @@ def definitions(cluster: Cluster, status: ClusterStatus) -> Mapping[str, Definit
         with suppress(Unanswered), cluster.connected(node.name) as connection:
             return {row[0]: definition_of(*row) for row in connection.execute(_DEFINITIONS)}
     return {}
+
+
+def reloadable_settings(cluster: Cluster, status: ClusterStatus) -> frozenset[str]:
+    """Return the settings that the primary knows, and that change without a restart; none if it does not answer."""
+    if status.primary:
+        with suppress(Unanswered), cluster.connected(status.primary.name) as connection:
+            return frozenset(name for (name,) in connection.execute(_RELOADABLE))
+    return frozenset()
 
 
 def _altered(cluster: Cluster, node: str) -> dict[str, str] | None:

@@ -2,7 +2,7 @@
 
 # ruff: noqa: PLC0415 - only an adopted service needs these modules, which import Docker's library
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,7 +17,7 @@ from haop.model.config import secret_settings
 from haop.model.config.sections import SERVER_ENV
 from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
-from haop.steps.drift import alter_system, findings, reading
+from haop.steps.drift import alter_system, findings, reading, reloadable
 from haop.steps.drift.comparison import Drift
 from haop.steps.drift.keys import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
 from haop.steps.drift.records import BASELINE
@@ -38,6 +38,7 @@ class _Edits:
     of_service: Sequence[Drift] = ()
     image: ServiceImage | None = None
     altered: Sequence[Drift] = ()  # by ALTER SYSTEM
+    status: ClusterStatus | None = None  # at the time of the search
 
     @property
     def values(self) -> dict[str, str | None]:
@@ -94,18 +95,30 @@ def _name_lost_mount(cluster: Cluster, error: HaopError) -> None:
 def _up_with_edits(
     cluster: Cluster, operator: Operator, start: Start, *, is_agreed: bool
 ) -> tuple[Cluster, status.Assessment]:
-    may_carry = is_agreed or (operator.can_answer and not operator.assumes_yes)
+    may_choose = is_agreed or (operator.can_answer and not operator.assumes_yes)
+    may_carry = may_choose or operator.assumes_yes
     if not (may_carry or cluster.project.spec.application.service):
         return cluster, start(cluster)
-    choose = partial(_chosen, operator=operator, is_agreed=is_agreed) if may_carry else _unasked
+    choose: Callable[[_Edits, Cluster], _Edits] = _unasked
+    if may_choose:
+        choose = partial(_chosen, operator=operator, is_agreed=is_agreed)
+    elif may_carry:
+        choose = partial(_without_restart, operator=operator)
     observed = None
     with suppress(HaopError, OSError):  # `start` reports the reason, or repairs it
         observed = cluster.engine.observe()
     # Also without a primary: a higher mem_limit may be what lets the nodes start.
-    cluster, assessment = _apply(cluster, choose(_find(cluster, observed), cluster), operator, start)
-    if may_carry and not _is_running(observed):  # ALTER SYSTEM and the image need a running cluster
+    first = _find(cluster, observed)
+    cluster, assessment = _apply(cluster, choose(first, cluster), operator, start)
+    # ALTER SYSTEM and the image need a running cluster, and a new release is read once `start` has followed it.
+    is_service_unread = bool(cluster.project.spec.application.service) and not first.service
+    if may_carry and (is_service_unread or not _is_running(observed)):
         cluster = _reopened(cluster)
-        edits = choose(replace(_find(cluster, assessment.status), of_service=()), cluster)
+        found = _find(cluster, assessment.status)
+        if may_choose:  # The operator has answered for the edits of the first search.
+            found = replace(found, of_service=found.of_service if is_service_unread else ())
+            found = replace(found, altered=() if _is_running(observed) else found.altered)
+        edits = choose(found, cluster)
         if edits.lines(None):
             return _apply(cluster, edits, operator, start)
     return cluster, assessment
@@ -168,7 +181,7 @@ def _find(cluster: Cluster, observed: ClusterStatus | None) -> _Edits:
             found = _of_service(cluster, observed)
         with tolerated("settings of ALTER SYSTEM cannot be carried over", HaopError, OSError):
             found = replace(found, altered=_altered(cluster, observed))
-    return found
+    return replace(found, status=observed)
 
 
 def _altered(cluster: Cluster, observed: ClusterStatus) -> list[Drift]:
@@ -198,6 +211,30 @@ def _of_service(cluster: Cluster, observed: ClusterStatus) -> _Edits:
 def _unasked(found: _Edits, _cluster: Cluster) -> _Edits:
     """Return the only edit that needs no consent: the override must not keep the application from its database."""
     return _Edits(service=found.service, of_service=[*filter(findings.cuts_off, found.of_service)])
+
+
+def _without_restart(found: _Edits, cluster: Cluster, operator: Operator) -> _Edits:
+    """Return the edits that `--yes` carries: the settings that a reload applies.
+
+    A cluster that does not run gets none of them, so that no such edit keeps `haop up` from repairing it.
+    """
+    unasked = _unasked(found, cluster)
+    if not (found.status and _is_running(found.status) and (found.of_service or found.altered)):
+        return unasked
+    carried = reloadable.keys(
+        (*found.of_service, *found.altered),
+        alter_system.reloadable_settings(cluster, found.status),
+        has_new_image=found.image is not None,
+    )
+    edits = replace(
+        unasked,
+        of_service=[*unasked.of_service, *(drift for drift in found.of_service if drift.key in carried)],
+        altered=[drift for drift in found.altered if drift.key in carried],
+    )
+    if carried:
+        operator.announce(f"these edits go into {CONFIG}, so that all nodes have them; commit that file:")
+        operator.tell(edits.lines(cluster.project.spec.application.service))
+    return edits
 
 
 def _chosen(found: _Edits, cluster: Cluster, operator: Operator, *, is_agreed: bool) -> _Edits:

@@ -65,6 +65,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
         is_clone = rebuild or cluster.engine.role_on_disk(name) is None
         with progress.step(f"clone the source to {name}" if is_clone else f"start {name}"):
             engine_of(cluster).start_follower(lambda: [*clone_progress(project)], rebuild=rebuild)
+        cluster.runtime.release_data()
         for service in (each for each in cluster.services().values() if each.name != name):
             if not (service.supervises or service.is_adopted):
                 cluster.runtime.start(service)

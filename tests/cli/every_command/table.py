@@ -7,6 +7,7 @@ from tests.cli.every_command.folders import APPLIED, BROKEN, CHANGED_KEYS, COPIE
 
 ONE_MACHINE = ("local", "compose")
 OWN_FOLDER = (EDITED, BROKEN, OVERWRITTEN)
+OTHER_FOLDER = (COPIED, UNPACKED)  # These refuse every command that acts on the cluster.
 VALID = (EDITED, COPIED, UNPACKED, OVERWRITTEN)
 
 
@@ -41,8 +42,12 @@ LOOKING = (
     Row("logs --tail 3"),
     Row("events", ("drill",), runtimes=ONE_MACHINE),  # it came after the older backup
     Row("events", ("init",), runtimes=("hosts",)),
-    Row("psql -Atc 'SELECT sum(id) FROM orders'", ("5050",)),
-    Row("dsn --show-password", (APPLIED["password"],)),
+    Row("psql -Atc 'SELECT sum(id) FROM orders'", ("5050",), states=OWN_FOLDER),
+    Row("dsn --show-password", (APPLIED["password"],), states=OWN_FOLDER),
+    *(
+        Row(line, ("is a copy of",), code=2, states=OTHER_FOLDER)
+        for line in ("psql -c 'DROP TABLE orders'", "dsn", "up --yes", "down", "switchover --yes", "backup")
+    ),
     Row("export cnpg", ("Kubernetes cannot reach 127.0.0.1",), code=2),
     Row("report --output {scratch}/report.tar.gz", states=(BROKEN, UNPACKED)),
     Row("backup list", ("{backup}",)),
@@ -79,8 +84,6 @@ LOOKING_IN_A_LOCAL_COPY = (
     Row("status --json", ('"durability": "sync"', "guard not running"), code=3),
     Row("guard status", ("guard not running",), code=3),
     Row("doctor", ("guard not running",), code=3),
-    Row("switchover --dry-run", ("is a copy of",), code=2),
-    Row("failover --dry-run", ("is a copy of",), code=2),
 )
 
 # Each sequence begins with a healthy cluster. Its rows get the folder in the same state, anew for each.
@@ -99,10 +102,10 @@ CHANGING = {
     ),
     "rebuild": (Row("rebuild {standby} --yes"),),
     "backup": (
-        Row("backup"),
+        Row("backup", states=OWN_FOLDER),
         Row("backup changes --table orders --json", ("haop.changes/1",)),  # it records the names of the tables
         Row("backup verify {backup}"),
-        Row("backup keep {backup}"),
+        Row("backup keep {backup}", states=OWN_FOLDER),
         Row("backup unkeep {backup}", states=OWN_FOLDER),
         Row("backup prune --yes", states=OWN_FOLDER),
     ),
@@ -120,7 +123,7 @@ CHANGING = {
         Row("drill alert --heartbeat --yes"),
         Row("guard uninstall", runtimes=("compose",)),  # only there the cluster's name is the test's alone
         Row("join", states=VALID),
-        Row("render", states=VALID),
+        Row("render", states=(EDITED, OVERWRITTEN)),
         Row("render", ("haop.toml",), code=2, states=(BROKEN,)),
         Row("up --yes", ("haop.toml",), code=2, states=(BROKEN,)),
         Row("restart --yes", ("haop.toml",), code=2, states=(BROKEN,)),

@@ -18,18 +18,18 @@ from tests.releases.names import commands
 
 # The states in which each sequence runs: on Compose in CI, on Compose in the matrix, and on processes.
 SPREAD = {
-    "switchover": ([UNPACKED], [], [EDITED, BROKEN]),
+    "switchover": ([OVERWRITTEN], [], [EDITED, BROKEN]),
     "failover": ([BROKEN], [OVERWRITTEN], [EDITED]),
     "rebuild": ([EDITED], [], [BROKEN]),
     "backup": ([COPIED], [], [EDITED, BROKEN]),
     "restore": ([OVERWRITTEN], [], [BROKEN]),
     "copy": ([], [], [EDITED]),
     "drills": ([], [], [EDITED]),
-    "chores": ([BROKEN], [UNPACKED, OVERWRITTEN], [EDITED]),
+    "chores": ([BROKEN], [OVERWRITTEN], [EDITED]),
     "refusals": ([BROKEN], [], []),
     "restart": ([], [], [EDITED]),
     "up": ([EDITED], [OVERWRITTEN], []),
-    "down": ([], [UNPACKED], [BROKEN]),
+    "down": ([], [OVERWRITTEN], [BROKEN]),
 }
 
 

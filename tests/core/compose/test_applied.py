@@ -116,7 +116,7 @@ def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, 
 
 
 @pytest.mark.parametrize("made", ["copied", "checked out", "copied from an earlier release"])
-def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, haop, folder, made):
+def test_another_folder_acts_only_after_it_has_taken_over(shop, haop, folder, made):
     root, harmless = shop.project.root, ("salvage", "remove", "--older", "100d", "--yes")
     if made == "copied from an earlier release":
         for place in (shop.project.dot_haop, shop.project.records):
@@ -125,15 +125,13 @@ def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, hao
     if made == "checked out":
         shutil.rmtree(copy / ".haop")
         shutil.rmtree(copy / "stack")
-    for command in ("join", *(("down",) if made == "copied" else ()), "up --prune --yes"):
-        assert (done := haop("-C", "copy", *command.split())).code == 0, done
-        assert_refused(copy, root, "down --volumes --yes")
+    assert (done := haop("-C", "copy", "join")).code == 0, done
+    for command in ("psql", "down", "up --yes", "down --volumes --yes"):
+        assert_refused(copy, root, command)
     assert haop("-C", str(root), *harmless).code == 0
-    config = copy / "haop.toml"
-    config.write_text(config.read_text().replace('name = "db2"', 'name = "db3"'))
-    assert_refused(copy, root, "up --prune --yes")
 
-    assert haop("-C", "copy", "join", "--take-over").code == haop("-C", "copy", *harmless).code == 0
+    for command in (("join", "--take-over"), ("up", "--yes"), harmless):
+        assert (done := haop("-C", "copy", *command)).code == 0, done
     assert_refused(root, copy, "down --volumes --yes")
     shutil.rmtree(copy)
     assert haop("-C", str(root), *harmless).code == haop("-C", str(root), "up", "--yes").code == 0

@@ -63,6 +63,7 @@ def test_question_admits_another_operator_and_notices_the_change(haop: Haop, sho
     assert "another command has changed the cluster" in " ".join(printed.split())
     assert support.sql(shop, support.primary_of(shop), "SHOW work_mem") == [("7MB",)]
 
+    assert haop("-C", str(release), "join", "--take-over").code == 0
     set_key(release, "postgres.parameters", "work_mem", "8MB")
     assert_outcome(haop("-C", str(release), "up"), shop, backup_disk(shop))
     assert support.sql(shop, support.primary_of(shop), "SHOW work_mem") == [("8MB",)]

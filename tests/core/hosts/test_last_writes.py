@@ -12,6 +12,7 @@ from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 from tests.core.hosts.support import Writer
 from tests.findings import assert_outcome
 
@@ -35,6 +36,8 @@ def _logs(shop):
 def test_up_after_down_starts_the_last_primary_first(haop, shop):
     root, primary = str(shop.project.root), support.primary_of(shop)
     assert haop("-C", root, "down").code == 0
+    name = shop.project.spec.name
+    assert docker("ps", "--quiet", f"--filter=volume={name}_{primary}"), "a prune would delete an unused volume"
     shop.runtime.create(shop.services(), NO_PROGRESS.step)  # simulates an interrupted `up`
     states = [shop.runtime.state(node).state for node in ("db1", "db2")]
     assert states == [State.STOPPED] * 2, "restore cluster replaces nodes that are absent"
@@ -42,6 +45,7 @@ def test_up_after_down_starts_the_last_primary_first(haop, shop):
     assert done.code == 0, done.err
     assert f"start {primary}, the last primary" in done.out + done.err
     assert support.primary_of(shop) == primary
+    assert not docker("ps", "--all", "--quiet", f"--filter=name={name}-keeper")
 
 
 def test_after_down_the_standby_has_every_acknowledged_write(shop, monkeypatch):

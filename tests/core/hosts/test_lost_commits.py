@@ -98,6 +98,7 @@ def test_rewound_commits_are_kept_and_reported_until_any_operator_acknowledges(h
     other = Cluster.of(
         load(shutil.copytree(shop.project.root, folder / "other", ignore=shutil.ignore_patterns("*.sock")))
     )
+    assert haop("-C", str(other.project.root), "join", "--take-over").code == 0
     withhold_wal(shop, *standbys)
     support.sql(shop, old, COMMIT)
     fail_over(shop, old)

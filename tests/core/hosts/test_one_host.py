@@ -184,6 +184,7 @@ def test_second_operator_joins_and_first_cannot_revert_passwords(haop: Haop, sho
 
 def test_cluster_lock_names_its_holder_to_a_second_operator(haop: Haop, shop: Cluster, tmp_path: Path) -> None:
     second = shutil.copytree(shop.project.root, tmp_path / "second")
+    assert haop("-C", str(second), "join", "--take-over").code == 0
     assert isinstance(shop.engine, PatroniEngine)
     lock = shop.engine.shared_lock("switchover")
     assert lock.acquire()

@@ -27,7 +27,7 @@ def back_up(owner: Owner) -> None:
 
 
 def deploy_in_new_folder(owner: Owner) -> None:
-    """The former folder stays, except that an adopted service follows a new folder only like a renamed one."""
+    """The former folder stays on a protected stack, and is deleted on an adopted one."""
     machine, release = owner.machine, f"/srv/releases/{len(owner.ledger.releases)}/shop"
     former, is_adopted = machine.folder, owner.stack.step == "adopt"
     machine.run(f"mkdir -p {release}; cp -a {'.' if is_adopted else '.env $(ls | grep -vx ' + CLUSTER + ')'} {release}")

@@ -37,19 +37,15 @@ def clone_and_start(twin: Twin) -> str:
 
 
 def deploy_release(twin: Twin) -> None:
-    """Commit all files, check them out into a new folder, and start the stack there.
-
-    The former folder stays, except on the adopted twin, which follows a new folder only like a renamed one.
-    """
+    """Commit all files, check them out into a new folder, and start the stack there. The former folder stays."""
     releases = twin.host.folder / "releases"
     release = releases / str(len([*releases.glob("*")])) / twin.folder.name
     twin.run(f"""
         git add --all; git commit --allow-empty --message Release
         git clone . {release}; cp .env init.sql {release}""")
-    former, twin.folder = twin.folder, release
-    twin.run(f"{UP} --build")
+    twin.folder = release
+    twin.run(f"{UP} --build; {UP} --force-recreate --no-deps app")  # A release has new code.
     if twin.differs(Difference.RENAMED):
-        twin.run(f"rm -r {former}")
         twin.remedy(Difference.RENAMED, "up")
         twin.run(UP)
 

@@ -127,7 +127,7 @@ class Twin:
         """haop's commands need it after a `git clean`; the application does not."""
         if not all((self.folder / CLUSTER / name).exists() for name in ("haop.toml", ".env")):
             self.exceptions.append("haop join")
-            self.run("haop join; haop join --take-over" if self.stack.releases == "yes" else "haop join")
+            self.run("haop join")
 
     def require_image_without_secrets(self) -> None:
         """Build the folder, and search the image for the passwords and the keys of haop."""

@@ -6,15 +6,22 @@ from tests.restore.machine.machines import lost_stack, restore
 
 pytestmark = pytest.mark.timeout(900)
 
+LINKED = """CREATE FUNCTION pg_temp.linked() RETURNS text LANGUAGE plpgsql AS $$ BEGIN
+    RETURN dblink_connect(format('dbname=%s user=%s', current_database(), user));
+EXCEPTION WHEN OTHERS THEN RETURN SQLERRM; END $$; SELECT pg_temp.linked()"""
+
 
 @pytest.fixture(scope="module")
 def lost():
     def change(stack):
         stack.sql("ALTER SYSTEM SET work_mem = '7MB'")
+        stack.sql("CREATE EXTENSION dblink")
         stack.haop("restore-point", "early")
         stack.write()
 
-    with lost_stack(["protect"], change, command=["postgres", "-c", "max_connections=77"]) as made:
+    # Like pg_cron, which the official image lacks, pg_prewarm starts a worker.
+    command = ["postgres", "-c", "max_connections=77", "-c", "shared_preload_libraries=pg_prewarm"]
+    with lost_stack(["protect"], change, command=command) as made:
         yield made
 
 
@@ -30,6 +37,20 @@ def test_empty_folder_gets_a_database_that_the_applications_file_then_uses(lost)
         assert new.write() == 1003
         new.await_archive()
         assert "has an earlier restore" in restore(new, code=2)
+
+
+def test_rehearsal_starts_no_worker_and_reaches_no_server_until_it_is_production(lost):
+    with lost.new_folder("compose.yaml") as new:
+        restore(new)
+
+        assert "autoprewarm" not in new.docker("top", new.container)
+        assert "reaches no other server" in new.sql(LINKED)
+        assert "first: haop restore machine --production" in new.haop("adopt", "db", "--yes", code=2)
+
+        new.haop("restore", "machine", "--production")
+
+        assert "autoprewarm" in new.docker("top", new.container)
+        assert new.sql(LINKED, "SHOW work_mem").split() == ["OK", "7MB"]
 
 
 def test_database_that_the_owner_has_started_too_early_is_set_aside(lost):

@@ -60,7 +60,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         stack.file.write_text(
             before.replace("work_mem=8MB", "work_mem=9MB").replace("restart: always", "shm_size: 128m")
         )
-        assert ((done := haop("down")).code, "a prune of volumes" in done.err) == (0, True), done
+        assert (done := haop("down")).code == 0, done
         stack.compose("down", "--volumes", "--timeout", "1")
         absent = haop("up")
         assert (absent.code, "docker compose up --detach db" in absent.out) == (3, True), absent

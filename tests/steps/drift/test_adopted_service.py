@@ -44,13 +44,13 @@ def test_adopted_service_has_no_edit_even_without_a_baseline(shop):
     assert shop.notes() == {}
     shop.stack.edit("work_mem=", "maintenance_work_mem=70MB -c work_mem=")
     assert "PostgreSQL: maintenance_work_mem = 70MB; to" in shop.notes()["service-edited"]
-    shop.script("up --yes")
+    shop.script("up")
     assert "maintenance_work_mem" in shop.notes()["service-edited"]
     shop.haop("up", answers={"Carry them": "y", "at boot": "n"})
     assert (shop.notes(), shop.stack.sql("SHOW maintenance_work_mem")) == ({}, "70MB")
 
 
-def test_edits_are_named_sent_once_and_carried_only_with_the_flag(shop):
+def test_edits_are_named_sent_once_and_restart_the_nodes_only_with_the_flag(shop):
     stack = shop.stack
     (stack.folder / "import").mkdir(mode=0o755)
     (stack.folder / "import/rows").write_text("7\n")
@@ -68,12 +68,11 @@ def test_edits_are_named_sent_once_and_carried_only_with_the_flag(shop):
     assert "ecret" not in note + BASELINE.path(stack.cluster.project).read_text()
     shop.await_message("edits of db")
 
-    before = shop.toml.read_text()
+    started = shop.of_nodes("{{.State.StartedAt}}")
     assert "haop up --carry-edits" in shop.script("up --yes")
-    assert shop.toml.read_text() == before
+    assert (stack.sql("SHOW lock_timeout"), shop.of_nodes("{{.State.StartedAt}}")) == ("2min", started)
 
     shop.script("up --carry-edits")
-    assert stack.sql("SHOW lock_timeout") == "2min"
     note = shop.notes()["service-edited"]
     assert all(words in note for words in ("need a restart", "mem_limit", "max_connections", "TOKEN", "/import"))
 

@@ -26,13 +26,17 @@ def notes(haop, shop):
 
 
 @pytest.mark.runtimes("local", "hosts")
-def test_settings_are_named_and_carried_only_with_the_flag(haop, shop):
+def test_settings_are_named_and_carried(haop, shop):
     primary, root = support.primary_of(shop), str(shop.project.root)
     support.sql(shop, primary, "ALTER SYSTEM SET work_mem = '9MB'")
     support.sql(shop, primary, "ALTER SYSTEM SET archive_command = 'upload --password hunter2 ''%p'''")
     (note,) = notes(haop, shop)
     assert "archive_command changed, work_mem = 9MB; to keep them: haop up --carry-edits" in note
-    assert (haop("-C", root, "up", "--yes").code, notes(haop, shop)) == (0, [note])
+    assert (haop("-C", root, "up").code, notes(haop, shop)) == (0, [note])
+
+    assert (done := haop("-C", root, "up", "--yes")).code == 0, done
+    assert support.sql(shop, support.standby_of(shop), "SHOW work_mem") == [("9MB",)]
+    assert "hunter2" not in (shop.project.root / "haop.toml").read_text()
 
     done = haop("-C", root, "up", "--carry-edits")
     assert (done.code, notes(haop, shop)) == (0, []), done

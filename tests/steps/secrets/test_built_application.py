@@ -50,9 +50,8 @@ def test_links_survive_sed_a_copy_and_the_loss_of_their_folder(stack):
     assert (exposed(stack.folder, stack.project), "# my note" in env.read_text()) == (set(), True)
 
     copy = copy_of(stack.folder)
-    for command in ("protect --undo --yes", "down --volumes --yes", "restore cluster --latest --yes"):
+    for command in ("up", "protect --undo --yes", "down --volumes --yes", "restore cluster --latest --yes"):
         assert_refused(copy, stack.project, command)
-    stack.haop("-C", str(copy), "up")
     assert (copy / stack.project.name / ".haop").resolve() != (stack.project / ".haop").resolve()
     shutil.rmtree((copy / stack.project.name / ".env").resolve().parent)
 

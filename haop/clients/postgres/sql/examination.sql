@@ -11,7 +11,7 @@ SELECT
         ELSE setting END) FROM pg_settings) AS settings,
     (SELECT coalesce(array_agg(DISTINCT name), '{}') FROM pg_file_settings
         WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf'
-        AND setting <> 'haop: ids are being skipped' AND name NOT IN ('primary_conninfo', 'primary_slot_name', 'synchronous_standby_names',
+        AND setting NOT IN ('haop: ids are being skipped', '000000', 'FaLsE') AND name NOT IN ('primary_conninfo', 'primary_slot_name', 'synchronous_standby_names',
             'synchronized_standby_slots')) AS overridden,
     (SELECT jsonb_object_agg(rolname, coalesce(rolpassword, '')) FROM pg_authid WHERE rolcanlogin) AS verifiers,
     (SELECT coalesce(jsonb_object_agg(rolname, privilege), '{}')

@@ -127,7 +127,8 @@ def check_data(
             volume = node.volume or f"{spec.name}_{node.name}"
             raise Refused(
                 f"the volume {volume} belongs to another cluster (system identifier {system}, not {ours})",
-                hint=f"save what you need from it, then: docker compose -p {spec.name} down; docker volume rm {volume}",
+                hint=f"save what you need from it, then: docker compose -p {spec.name} down; "
+                f"docker rm --force {spec.name}-keeper; docker volume rm {volume}",
             )
 
 

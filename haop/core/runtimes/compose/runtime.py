@@ -286,6 +286,10 @@ class ComposeRuntime(Runtime):
         """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return placeholder_containers.exist(self.stack.containers)
 
+    def release_data(self) -> None:
+        """Remove the placeholder container that `down` has left."""
+        placeholder_containers.release_data(self.stack.containers)
+
     def remove_placeholders(self) -> None:
         """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         placeholder_containers.remove(self.stack.containers)
@@ -689,6 +693,11 @@ class ComposeRuntime(Runtime):
             self.stack.creator.require_data_in_volumes(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
+        if volumes:
+            self.release_data()
+        elif nodes := [node.name for node in self._spec.managed_nodes]:
+            with tolerated("until the next haop up, a prune of volumes can delete the data"):
+                placeholder_containers.keep_data(containers, nodes, node_image(self._spec))
         self.remove_placeholders()  # first: a concurrent `haop status` would create the nodes again
         docker_resources.delete_record(self.stack.project)
         names = {*self._service_names(), *self._spec.resting, *orphans.internal(containers)}

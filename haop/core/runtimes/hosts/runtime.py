@@ -30,6 +30,7 @@ from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.docker_resource import DockerResource
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.clients.docker.containers import Containers
@@ -419,12 +420,17 @@ class HostsRuntime(Runtime):
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the containers of each host; with `volumes`, their volumes."""
-        from haop.clients.docker import file_workers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import file_workers, placeholder_containers  # noqa: PLC0415 - takes 150 ms
 
         def remove(stack: HostStack) -> None:
             faults.clear(stack)
             file_workers.remove_all(stack.containers)  # such as a timer, which no Compose file has
             stack.remember_etcd()
+            if volumes:
+                placeholder_containers.release_data(stack.containers)
+            else:
+                with tolerated(f"until the next haop up, a prune of volumes on {stack.host.name} can delete its data"):
+                    placeholder_containers.keep_data(stack.containers, self._nodes_of(stack), node_image(self._spec))
             stack.compose.run("down", *(["--volumes"] if volumes else []), report=report)
 
         for orphan in self.orphan_finder.find():
@@ -441,6 +447,12 @@ class HostsRuntime(Runtime):
         if unreachable:
             what = "nothing was deleted" if volumes else "its nodes may still be running"
             raise Degraded(f"{', '.join(unreachable)} did not answer: {what}", hint="run it again once it answers")
+
+    def release_data(self) -> None:
+        """Remove the placeholder containers that `down` has left, on the hosts that answer."""
+        from haop.clients.docker import placeholder_containers  # noqa: PLC0415 - see above
+
+        on_each(self._stacks, lambda stack: placeholder_containers.release_data(stack.containers))
 
     def _exists(self, name: str) -> bool:
         """Return whether the service has a container; False if its host does not answer."""
