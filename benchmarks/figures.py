@@ -67,7 +67,7 @@ _STEPS = {
     "three": (
         "4. `move`",
         "The cluster also replaces a lost machine by itself.",
-        "It loses the same, or nothing with [strict synchronous commits](docs/guarantees.md#what-synchronous-costs).",
+        "It loses no acknowledged commit: [each waits for a standby](docs/guarantees.md#what-synchronous-costs).",
         "; three machines",
     ),
 }

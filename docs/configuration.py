@@ -123,6 +123,7 @@ DERIVED = {
     "backup.files": "`true` where it can work",
     "offsite.drill_every": '`"30d"`',
     "database.require_tls": "`false`; over several hosts `true`",
+    "follow.files": "none; `haop follow` writes `true`",
     "nodes[].host": "required over several hosts",
     "endpoint.replica_port": "`port` + 1, or 0 if `port` is 0",
     "pooler.size": "at most a fifth of `max_connections`",

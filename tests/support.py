@@ -129,7 +129,7 @@ def make_project(
     endpoint: bool = False,
     nodes: int = 2,
     postgres: int | None = None,
-    durability: str = "async",
+    durability: str | None = "async",
     parameters: Mapping[str, str] | None = None,
     guard: bool = False,
     service: bool | None = None,

@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
+
+from haop.model.application_report import AddedMount
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +35,10 @@ class SyncedMounts:
     declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
     # The name of each service's image. The guard reads no Compose file, and a job may have no container.
     images: Mapping[str, str] = field(default_factory=dict)
+    # The guard adds mounts within these `MountLimits`, which only a command can detect. "~" is the operator's `home`.
+    limits: Mapping[str, Any] = field(default_factory=dict)
+    home: str = ""
+    added: Mapping[str, AddedMount] = field(default_factory=dict)  # on a source, by Docker's volume or path
 
     def has(self, name: str, location: str) -> bool:
         """Return whether a mount was chosen before, under this name or as a part of another mount."""

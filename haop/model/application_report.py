@@ -79,6 +79,16 @@ class Image:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AddedMount:
+    """A mount that the source's guard has added to the file sync, in a form that is valid on the follower."""
+
+    name: str
+    source: str  # a path as the Compose files write it, or a volume's name with the variable for the Compose project
+    is_external: bool = False
+    is_private: bool = False  # a folder above it keeps other users out
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RunningService:
     """A service of the application on the source, with its image and the mounts that are not synced."""
 
@@ -87,6 +97,7 @@ class RunningService:
     has_run: bool = True  # False: the service was not seen to run, and would start with this image
     # The writable mounts that the follower does not copy, from target to source; "" is an anonymous volume.
     uncopied: Mapping[str, str] = field(default_factory=dict, hash=False)
+    added: Mapping[str, AddedMount] = field(default_factory=dict, hash=False)  # by target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +108,10 @@ class ServicesReport:
     at: float = 0  # the last change, by the reporting machine's clock
     services: tuple[RunningService, ...] | None = None  # of a source; the newest container comes last
     stale: tuple[str, ...] = ()  # of a follower: the services for which it lacks the source's image
+
+    def added(self) -> list[tuple[str, str, AddedMount]]:
+        """Return each mount that the source's guard has added to the file sync, after its service and target."""
+        return [(service.name, *mount) for service in self.services or () for mount in service.added.items()]
 
     def uncopied(self) -> list[tuple[str, str, str]]:
         """Return the service, target and source of each mount that the file sync leaves out."""

@@ -61,11 +61,9 @@ def test_application_outlives_its_first_machine(forge, receiver):
     raise_max_connections(first, 200)
     await_silence(receiver)
     deploy(forge, first, 2)
-    assert "runs for app" in second.haop("drill", "follower", code=3)
     change_password(first, "the-second-one")  # only the copy of the hand-over is sure to bring it
     hand_over(forge, receiver, first, second)
     deploy(forge, second, 3)
-    get_the_image_after_a_refusal(second, first)
     hand_over(forge, receiver, second, first)
 
     change_and_upload_for_minutes(forge, receiver)
@@ -97,7 +95,7 @@ def follow(forge):
     second.run("docker", "rmi", IMAGE)
     assert second.run("ls", "--almost-all") == ""
     with uploading(forge.client(first), "set-up"):
-        second.haop("follow", first.url, "--files", "--yes")
+        second.haop("follow", first.url, "--yes")
     assert_owners(second)
     assert json.loads(second.haop("drill", "follower", "--json"))["rows"] > len(forge.uploads)
 
@@ -152,20 +150,10 @@ def titles(receiver):
     return sorted(title for title in receiver.titles() if not title.endswith("postgres.parameters.max_connections"))
 
 
-def get_the_image_after_a_refusal(source, follower):
-    """After the exchange of roles the follower has no URL, and no registry has the image."""
-    started = ("docker", "inspect", "--format={{.State.StartedAt}} {{.State.Running}}", "gitea-app-1")
-    before = source.run(*started)
-    refusal = follower.transcript("promote", "--yes", "--start-application", code=2).stderr
-    assert "haop follow ssh://" in " ".join(refusal.split())
-    assert source.run(*started) == before
-    follower.haop("follow", source.url, "--yes")
-
-
 def hand_over(forge, receiver, old, new):
     connections, earlier = max_connections(old), titles(receiver)
     with uploading(forge, f"hand-over to {new.host.name}"):
-        new.haop("promote", "--yes", "--start-application")
+        new.haop("promote", "--yes")
     client = forge.client(new)
     client.write(f"After the hand-over to {new.host.name}")
     assert (set(forge.uploads) | client.listed()) - client.read() == set()
@@ -192,6 +180,7 @@ def lose_the_first_machine(forge, receiver):
     """Returns the acknowledged uploads that the second one's database lacks."""
     first, second = forge.shells
     connections = max_connections(first)
+    second.run("docker", "pause", f"{CLUSTER}-guard-1")  # so that the last image does not arrive
     deploy(forge, first, 4, migrates=False)
     second.await_finding("follower-images-stale")
     receiver.messages.clear()
@@ -199,6 +188,7 @@ def lose_the_first_machine(forge, receiver):
         first.host.run("ip", "route", "add", "blackhole", second.host.address)  # so that something is lost
     first.host.power_off()
     lost_at = time.time()
+    second.run("docker", "unpause", f"{CLUSTER}-guard-1")
     (message, *_) = wait_until(
         lambda: [each for each in receiver.messages if "promote --accept-loss" in each["message"]],
         deadline=180,

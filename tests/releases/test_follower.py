@@ -60,20 +60,31 @@ def follow_with_the_release(first, second):
 def upgrade(shell):
     """As the changelog says."""
     shell.install()
-    shell.haop("status")
-    shell.haop("up", "--yes")
+    for command in (("status",), ("up", "--yes")):
+        done = shell.try_haop(*command)
+        assert done.returncode == (3 if is_undecided(shell) else 0), done
+
+
+def is_undecided(shell):
+    """Whether the only warning is that the owner has neither chosen nor declined the copy of the files."""
+    return [found["code"] for found in shell.status()["findings"] if found["severity"] != "info"] == [
+        "files-not-set-up"
+    ]
 
 
 def assert_streams(forge, source, follower):
     forge.await_application(source).write(upload := f"Upload {len(forge.uploads)}")
     poll(lambda: upload in rows_on_follower(follower), deadline=60, waiting_for="the row")
     source.await_finding(None)
-    follower.await_finding(None)
+    poll(
+        lambda: is_undecided(follower) or not follower.try_haop("status").returncode, deadline=90, waiting_for="health"
+    )
     return upload
 
 
 def get_the_files(forge, source, follower):
     upload = assert_streams(forge, source, follower)
     assert not has_file(follower, upload), "an upgrade alone copies nothing"
-    follower.haop("follow", "--files", "--yes")
+    assert is_undecided(follower)
+    follower.haop("follow", "--yes")
     assert has_file(follower, upload)

@@ -260,6 +260,21 @@ def test_value_that_does_not_fit_the_hosts_is_named_and_not_refused(
     assert [line for line in lines if line.lstrip("[").startswith(key)]
 
 
+@pytest.mark.parametrize(("before", "options", "expected"), [
+    (("async", None), {}, ("sync", True)),
+    (("sync", None), {}, ("sync", True)),
+    (("async", None), {"nodes": 2}, ("sync", None)),
+    (("sync", True), {"nodes": 2}, ("sync", True)),
+    (("sync", True), {"durability": "sync"}, ("sync", None)),
+    (("sync", True), {"durability": "async"}, ("async", None)),
+])  # fmt: skip
+def test_moved_cluster_waits_for_a_standby_unless_that_is_declined(folder, before, options, expected):
+    keys = ("cluster.durability", "cluster.sync_strict")
+    new, lines = moved(source(folder, COMPOSE, dict(zip(keys, before, strict=True))), **options)
+    assert tuple(value_of(new, key) for key in keys) == expected
+    assert any(is_named(key, lines) for key in keys) == (before != expected)
+
+
 def test_new_cluster_has_a_second_repository_unless_it_has_an_offsite_copy(folder):
     no_store = {key: None for key, *_ in KEYS if key.startswith("offsite.")}
     new, _ = moved(source(folder, COMPOSE, no_store))

@@ -15,7 +15,7 @@ from haop.core.operations import render
 from haop.core.project import intent, load, moved
 from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.core.state.records.move import Arrival, Departure
-from haop.errors import ConnectionFailed, HaopError
+from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
 from haop.steps.move import plan, request
 from haop.steps.move.plan import MovePlan
@@ -112,14 +112,12 @@ def test_document_has_the_public_keys():
     assert {f"move: {key}" for key in keys(document)} == golden.read("json-move")
 
 
-@pytest.mark.parametrize(("runtime", "durability", "warns"), [
-    ("hosts", "async", True), ("hosts", "sync", False), ("compose", "async", False),
-])  # fmt: skip
-def test_move_to_hosts_warns_that_async_can_lose_commits(folder, monkeypatch, runtime, durability, warns):
-    new = support.make_project(folder / "new", runtime=runtime, durability=durability)
-    monkeypatch.setattr(plan.unlogged, "warnings", lambda *_: ())
-    monkeypatch.setattr(plan.checks, "uncopied_slots", lambda _: ())
-    assert any('set durability = "sync"' in each for each in plan._warnings(None, new, folder)) == warns
+def test_repeated_move_refuses_another_durability_than_its_folder_has(folder):
+    new = support.make_project(folder / "new", runtime="hosts", durability="sync_strict")
+    for durability in (None, "sync_strict"):
+        request._require_agreement(new, request.TargetOptions(None, (), durability))
+    with pytest.raises(Refused, match="has the durability sync_strict, not sync"):
+        request._require_agreement(new, request.TargetOptions(None, (), "sync"))
 
 
 def test_move_back_says_how_to_remove_the_cluster_over_hosts(folder, monkeypatch):

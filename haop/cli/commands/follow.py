@@ -44,7 +44,7 @@ def follow(
     ] = None,
     files: Annotated[
         bool | None,
-        typer.Option("--files/--no-files", help="Keep a copy of an adopted application's folder and volumes, too."),
+        typer.Option("--files/--no-files", help="Copy an adopted application's files and images, too; default: yes."),
     ] = None,
     exclude: Annotated[
         list[str] | None, typer.Option(metavar="NAME", help="Leave a volume or path out of that copy; repeatable.")
@@ -64,11 +64,11 @@ def follow(
 
     Run the command in an empty folder. It fetches the configuration, the passwords, the CA and the image through ssh,
     and clones the data. From then on the standby streams through one TLS port that admits only this machine. No commit
-    waits for the standby, and only haop promote promotes it. For an adopted application a terminal asks whether to copy
-    the application's files, too; with --yes that needs --files. A repeat keeps that choice.
+    waits for the standby, and only haop promote promotes it. The follower also keeps a copy of an adopted
+    application's files and images, and gets new ones by itself. --no-files declines that, also for each repeat.
 
     Without URL, a machine that has returned after a promotion becomes the follower. Repeat the command after an
-    interruption, after an upgrade of the first machine, and after each deployment there, to get the new images.
+    interruption, and after an upgrade of the first machine.
 
     \b
     Exit codes: 0 it follows, 1 failed partway, 2 refused, 3 it does not stream.
@@ -77,7 +77,7 @@ def follow(
     Examples:
       haop follow ssh://ops@first/srv/shop
       haop follow              on the first machine, after haop promote on the second
-      haop follow --files      begin the copy of files, or add new volumes to it
+      haop follow --no-files   end the copy of the application's files
       haop follow --stop
     """
     if stop and (source or port or dry_run):
@@ -98,13 +98,8 @@ def follow(
         return open_cluster(ctx, changing="follow", reads=Reads.FOLDER_IF_VALID)
 
     def ask(question: str) -> bool:
-        """Return whether the operator agrees to the file sync.
-
-        A dry run shows the plan for the default answer; --yes alone copies no files.
-        """
-        if yes:
-            return False
-        return dry_run or (terminal.can_answer and terminal.agrees(question))
+        """Return whether the operator agrees to the file sync. Only a person's answer can decline it."""
+        return dry_run or not terminal.can_answer or terminal.agrees(question)
 
     terminal, sync_options = Terminal(yes), SyncOptions(files=files, exclude=tuple(exclude or ()), ask=ask)
     if stop:
@@ -133,9 +128,7 @@ def promote(
     ] = False,
     start_application: Annotated[
         bool | None,
-        typer.Option(
-            help="Stop the adopted application there, and start it here; default: if you agree, not by --yes."
-        ),
+        typer.Option(help="Stop the adopted application there, and start it here; default: yes."),
     ] = None,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -161,8 +154,7 @@ def promote(
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND), Terminal(yes)
     plan = promotion_plan.plan(cluster, accept_loss=accept_loss)
-    is_asked = terminal.can_answer and not yes
-    plan = promotion_plan.with_application(cluster.project, plan, start=start_application, is_asked=is_asked)
+    plan = promotion_plan.with_application(cluster.project, plan, start=start_application)
     if dry_run:
         show(follow_output.planned("haop.promote/1", plan.lines), as_json)
         return
@@ -189,8 +181,8 @@ def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = Fal
     changed. haop doctor shows on both machines when the drill has last passed.
 
     For an adopted application it also checks, without starting it, that its Compose files, mounts, copied files and the
-    images that the source runs are here, and that the database accepts its password. Without haop follow --files these
-    are only warnings.
+    images that the source runs are here, and that the database accepts its password. After haop follow --no-files
+    these are only warnings.
 
     \b
     Exit codes: 0 passed, 2 refused, 3 the copy or the application is not usable, 4 the follower does not answer.

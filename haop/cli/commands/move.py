@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from haop.cli.commands.setup import HostOption
+from haop.cli.commands.setup import DurabilityOption, HostOption
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import Reads, open_cluster
@@ -42,6 +42,7 @@ def move(
     ] = None,
     nodes: Annotated[int | None, typer.Option(min=2, max=9, help="Number of nodes; default: 3.")] = None,
     host: HostOption = None,
+    durability: DurabilityOption = None,
     back: Annotated[bool, typer.Option("--back", help="Move back to this cluster, which is stopped.")] = False,
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="With --back: without what the other cluster has written.")
@@ -56,8 +57,8 @@ def move(
     cluster is promoted with all of its data. The old one is kept. An adopted application keeps its service and its
     settings; other applications need the new addresses.
 
-    The new project gets this one's configuration, with backups and alerts. Each difference is printed before writes
-    stop. More: haop explain move.
+    The new project gets this one's configuration, with backups and alerts, but its commits wait for a standby. Each
+    difference is printed before writes stop. More: haop explain move.
 
     \b
     Exit codes: 0 done, 1 failed (the message says what is running), 2 refused, 4 no primary.
@@ -75,8 +76,9 @@ def move(
 
     if accept_loss and not back:
         raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")
-    if back and (to or nodes or host):
-        raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
+    if back and (to or nodes or host or durability):
+        message = "--back takes no folder, nodes, hosts or durability: it returns to this cluster"
+        raise Refused(message, hint="haop move --back")
     ctx.find_root().obj = request.source_folder(folder(ctx), to, back=back)
     # A cluster that has moved refuses `haop up`, so only its return can apply a correction.
     cluster = open_cluster(ctx, changing="move", reads=Reads.FOLDER_IF_VALID if back else Reads.APPLIED)
@@ -87,7 +89,7 @@ def move(
         outcome = request.abandon_successor(cluster, Terminal(yes), is_dry_run=dry_run)
     else:
         run = request.dry_run if dry_run else request.move
-        outcome = run(cluster, to, nodes, host or (), Terminal(yes))
+        outcome = run(cluster, to, request.TargetOptions(nodes, tuple(host or ()), durability), Terminal(yes))
     show(result(outcome), as_json)
 
 

@@ -20,7 +20,11 @@ EngineOption = Annotated[
     Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
 ]
 DurabilityOption = Annotated[
-    Literal["async", "sync"], typer.Option(help="sync: a commit waits until a standby has it too.")
+    Literal["async", "sync", "sync_strict"] | None,
+    typer.Option(
+        help="sync: a commit waits until a standby has it too; sync_strict: also while no standby is left. "
+        "Default over hosts: sync, and from three nodes on sync_strict; else async."
+    ),
 ]
 HostOption = Annotated[
     list[str] | None,
@@ -56,7 +60,7 @@ def init(
     ] = None,
     engine: EngineOption = "streaming",
     host: HostOption = None,
-    durability: DurabilityOption = "async",
+    durability: DurabilityOption = None,
     database: Annotated[str, typer.Option(help="Name of the application's database and of its owner.")] = "app",
     first_port: Annotated[
         int | None, typer.Option(min=1024, max=65500, help="Port of the first node; default: free ports from 5432.")

@@ -72,7 +72,7 @@ class InitOptions:
     postgres: int | None = None
     runtime: str | None = None
     engine: str = "streaming"
-    durability: str = "async"
+    durability: str | None = None  # "async", "sync" or "sync_strict"
     database: str = "app"
     first_port: int | None = None
     bindir: str | None = None
@@ -247,6 +247,7 @@ def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSp
         raise Refused(str(error), hint="see the allowed values with --help") from error
     nodes = _nodes(options, hosts)
     endpoint = _new_endpoint(nodes[0].port) if deployment.has_service_network else None
+    durability = options.durability or default_durability(len(nodes), is_over_hosts=bool(hosts))
     return ClusterSpec(
         name=options.name or name_from(folder),
         postgres=major,
@@ -254,7 +255,8 @@ def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSp
         hosts=hosts,
         runtime=runtime,
         engine=options.engine,
-        durability=Durability(options.durability),
+        durability=Durability.ASYNC if durability == "async" else Durability.SYNC,
+        sync_strict=durability == "sync_strict",
         database=options.database,
         owner=options.database,
         require_tls=deployment.in_containers,  # each of its images has TLS
@@ -263,6 +265,17 @@ def specification(folder: Path, options: InitOptions, runtime: str) -> ClusterSp
         sidecars=_sidecars(runtime, endpoint),
         endpoint=endpoint,
     )
+
+
+def default_durability(nodes: int, *, is_over_hosts: bool) -> str:
+    """Return the value of --durability with which no failover of a new cluster loses an acknowledged commit.
+
+    On one machine the guard salvages the old primary's WAL. With two nodes, `sync_strict` would stop all writes
+    whenever one of them is down.
+    """
+    if not is_over_hosts:
+        return "async"
+    return "sync_strict" if nodes >= 3 else "sync"
 
 
 def hosts_spec(options: InitOptions) -> HostsSpec:

@@ -23,7 +23,7 @@ from haop.steps.file_sync import private_parents, recording
 from haop.steps.file_sync.survey import Survey
 from haop.steps.file_sync.synced_mounts import KEPT_DAYS
 
-_EXCLUDED, _NEW = "excluded", "new; to add it: haop follow --files"
+_EXCLUDED = "excluded"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +62,6 @@ def plan_sync(
     exclude: tuple[str, ...],
     earlier: SyncedMounts | None,
     shares_engine: bool,
-    adds_mounts: bool,
 ) -> SyncPlan:
     """Choose the mounts to sync, and their locations on this machine.
 
@@ -74,7 +73,6 @@ def plan_sync(
         exclude: that of both machines.
         earlier: this machine's record, if it has one.
         shares_engine: whether the source runs on this machine's Docker.
-        adds_mounts: whether mounts that `earlier` lacks are copied, too. The source alone must not decide that.
     """
     site, own = ComposeLocation.of(override.project), _local_sources(override)
     taken = {each.location: "the same folder on both machines" for each in survey.places if shares_engine}
@@ -90,8 +88,6 @@ def plan_sync(
             declined[name] = f"here, {location} is {why}"
         elif location in taken:
             declined[name] = taken[location]
-        elif earlier and not adds_mounts and not earlier.has(name, location):
-            omitted[name] = _NEW
         else:
             taken[location] = f"here the same as {name}"
     names = [each.name for each in found if each.name not in omitted | declined]
@@ -99,11 +95,8 @@ def plan_sync(
     files = [name for name in names if not sizes[name].is_folder]
     omitted |= declined | dict.fromkeys(files, "no folder")
     lasting = [
-        name
-        for name, why in omitted.items()
-        if why not in {_EXCLUDED, _NEW, Omission.ONLY_DATABASE, Omission.UNDECLARED}
+        name for name, why in omitted.items() if why not in {_EXCLUDED, Omission.ONLY_DATABASE, Omission.UNDECLARED}
     ]
-    lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
     record = recording.new_record([each for each in found if each.name not in files], names, limits, lasting, survey)
     return SyncPlan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
 
@@ -184,7 +177,7 @@ def verify_mounts(plan: SyncPlan, override: Override, limits: MountLimits) -> No
                 message = (
                     f"{mount.name} was copied to {planned[mount.name]}, but {mount.service} would mount {location}"
                 )
-                raise HaopError(message, hint="copy it there: haop follow --files")
+                raise HaopError(message, hint="copy it there: haop follow")
 
 
 def _local_sources(override: Override) -> dict[tuple[str, str], str]:

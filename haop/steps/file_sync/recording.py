@@ -1,8 +1,11 @@
 """Makes a machine's record of mounts, and keeps it true when the folder is renamed or backups get another path."""
 
+import json
 import os
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
 
 from haop.application import mount_limits
 from haop.application.declared import ComposeLocation, DeclaredMount
@@ -46,6 +49,8 @@ def new_record(
         folder=limits.folder,
         declined=tuple(declined),
         images={each.service: each.name for each in surveyed.images},
+        limits=_as_stored(limits),
+        home=str(Path.home()),
     )
 
 
@@ -89,9 +94,16 @@ def refresh(project: Project) -> None:
         private=tuple(sorted(private)),
         private_prefixes=limits.closed_prefixes,
         folder=limits.folder,
+        limits=_as_stored(limits),
+        home=str(Path.home()),
     )
     if after != before:
         SYNCED_MOUNTS.write(project, after)
+
+
+def _as_stored(limits: MountLimits) -> dict[str, Any]:
+    """Return the limits as a record has them once it is read, so that an unchanged record is equal."""
+    return dict(json.loads(json.dumps(asdict(limits))))
 
 
 def _relocated(mount: SyncedMount, old: str, new: str, project: str) -> SyncedMount:

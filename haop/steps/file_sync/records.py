@@ -6,13 +6,13 @@ from haop.application.synced_mounts import SyncedMounts
 from haop.core.state.record import Deleted, Entry, Kind, Record
 from haop.model.application_report import FileSyncStatus
 
-# It is not in the link's folder, so the other machine cannot add a mount.
+# It is not in the link's folder, so only this machine decides whether a mount is added.
 SYNCED_MOUNTS = Record(
     "places.json",
     SyncedMounts,
     about="The application's folders and volumes that the follower copies.",
     deleted=Deleted.WITH_PAIRING,
-    repair="delete it; then on the follower: haop follow --files",
+    repair="delete it; then on the follower: haop follow",
     reserved=True,
     indented=True,
 )

@@ -1,4 +1,4 @@
-"""The folders and volumes that are synced. Only `haop follow` chooses them, on both machines."""
+"""The folders and volumes that are synced. `haop follow` chooses them, and the guards add new ones."""
 
 from haop.application.synced_mounts import SyncedMounts
 from haop.core.project import Project

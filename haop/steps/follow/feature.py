@@ -99,13 +99,18 @@ class FollowFeature(Feature):
         return ()
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        """Return the loops that the guard runs in threads, by name: one for the pairing, one for the file sync."""
+        """Return the loops that the guard runs in threads, by name: for the pairing, and for the application."""
         if not cluster.project.spec.has_link:
             return {}
         from haop.steps.file_sync import supervision as file_sync_supervision
         from haop.steps.follow import supervision
 
-        return {self.name: supervision.supervise, "files": file_sync_supervision.supervise}
+        threads = {self.name: supervision.supervise, "files": file_sync_supervision.supervise}
+        if cluster.project.spec.application.service:
+            from haop.steps.follow.application import image_sync, mount_watch
+
+            threads |= {"images": image_sync.supervise, "mounts": mount_watch.supervise}
+        return threads
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Yield the findings about the second machine: replication, settings, synced files and images."""
@@ -128,10 +133,10 @@ class FollowFeature(Feature):
             from haop.steps.follow.application import coverage
 
             yield from coverage.findings(project, paired)
-        elif project.spec.application.service and paired.stage is Stage.SOURCE and not paired.is_ended:
+        elif project.spec.application.service and not paired.is_ended:
             from haop.steps.follow.application import coverage
 
-            yield from coverage.new_volume_findings(project, paired)
+            yield from coverage.recorded_findings(project, paired)
         if project.spec.application.service and not paired.is_ended:
             yield from _image_findings(cluster, paired)
         if project.spec.follows and project.spec.application.shares_machine:

@@ -123,7 +123,7 @@ def _stale_follower(paired: Pairing, services: Sequence[str]) -> Finding:
     It is a note, so that no deployment's script fails for it. The follower raises the alert.
     """
     message = f"the follower {paired.peer} lacks the image that runs here for {', '.join(services)}"
-    return advice(code="follower-images-stale", message=message, hint="there: haop follow")
+    return advice(code="follower-images-stale", message=message, hint="if that lasts, see there: haop status")
 
 
 def _silence(paired: Pairing, contact: Contact) -> str:

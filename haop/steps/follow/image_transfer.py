@@ -1,6 +1,7 @@
 """Brings the source's images to a follower, so that a promotion needs no registry."""
 
 from collections.abc import Callable
+from typing import Protocol
 
 from haop.application import compose_project, images
 from haop.application.compose_project import ComposeProject
@@ -13,6 +14,13 @@ from haop.model.application_report import Image
 from haop.steps.follow.remote import Remote
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
+
+
+class ImageOrigin(Protocol):
+    """A machine that has an image which no registry may have."""
+
+    def fetch_image(self, image: str, report: Callable[[str], None]) -> None:
+        """Copy the image with this ID to this machine's Docker. Raises `HaopError`."""
 
 
 def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
@@ -33,7 +41,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     return name
 
 
-def provide(docker: Docker, remote: Remote | None, image: Image, name: str, report: Callable[[str], None]) -> None:
+def provide(docker: Docker, remote: ImageOrigin | None, image: Image, name: str, report: Callable[[str], None]) -> None:
     """Give the source's image this name here. Raises `HaopError` if neither a registry nor `remote` has it."""
     if "@" in name:  # only a pull gives an image its digest
         compose.pull(name, None, report, image.platform)
@@ -59,9 +67,9 @@ def provide_for_idle_service(remote: Remote, image: ServiceImage, project: Compo
         operator.warn(f"this machine lacks the image of {image.service}: {error.reason}", hint)
 
 
-def _fetch(docker: Docker, remote: Remote | None, image: Image, report: Callable[[str], None]) -> str:
-    """Find the image on this machine, in its registry, or through ssh. Returns a reference to it."""
-    if found := _find_local(docker, image):
+def _fetch(docker: Docker, remote: ImageOrigin | None, image: Image, report: Callable[[str], None]) -> str:
+    """Find the image on this machine, in its registry, or on the other machine. Returns a reference to it."""
+    if found := find_local(docker, image):
         return found
     why = "no registry has it"
     for published in image.published:
@@ -74,12 +82,13 @@ def _fetch(docker: Docker, remote: Remote | None, image: Image, report: Callable
     if not remote:
         raise HaopError(why)
     remote.fetch_image(image.id, report)
-    if found := _find_local(docker, image):
+    if found := find_local(docker, image):
         return found
     raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
 
 
-def _find_local(docker: Docker, image: Image) -> str | None:
+def find_local(docker: Docker, image: Image) -> str | None:
+    """Return a name or the ID under which this machine has the other machine's image; None if it lacks it."""
     with engine.translate_errors("list images"):
         references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
     return next((each for each in references if images.has_same_image(docker, each, image)), None)

@@ -10,9 +10,10 @@ import logging
 import os
 import struct
 import time
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +28,7 @@ from haop.steps.file_sync import protocol
 from haop.steps.file_sync.records import SYNC_SOCKET
 from haop.steps.follow import servers
 from haop.steps.follow.exchange import INTERVAL_SECONDS, Exchange
-from haop.steps.follow.records import FOLLOWER_HOLD, GUARD_SOCKET
+from haop.steps.follow.records import FOLLOWER_HOLD, GUARD_SOCKET, IMAGE_SOCKET
 from haop.steps.peer import channel
 from haop.steps.peer.relay import CHUNK, relay
 from haop.steps.peer.settings import PORT, RECORDS
@@ -101,9 +102,10 @@ class Link:
         with closing(writer), suppress(OSError, ValueError, KeyError):
             request = json.loads(await asyncio.wait_for(reader.readline(), 2 * channel.CONNECT_SECONDS))
             try:
-                streams = {
+                streams: dict[str, Callable[[_Reader, _Writer], Awaitable[None]]] = {
                     "postgres": self._relay_to_primary,
-                    "files": self._relay_to_file_sync,
+                    "files": partial(_relay_to_guard, SYNC_SOCKET.path(self._records)),
+                    "images": partial(_relay_to_guard, IMAGE_SOCKET.path(self._records)),
                     "rsync": _relay_to_rsync,
                 }
                 if stream := streams.get(request["ask"]):
@@ -128,17 +130,6 @@ class Link:
             address = servers.address(node.name)
             near_reader, near_writer = await asyncio.open_connection(address.host, address.port, limit=CHUNK)
             await relay((reader, near_writer), (near_reader, writer))
-
-    async def _relay_to_file_sync(self, reader: _Reader, writer: _Writer) -> None:
-        """Relay a request for files to the guard.
-
-        This container has none of the application's files: see `haop/steps/file_sync/protocol.py`.
-        """
-        try:
-            near_reader, near_writer = await asyncio.open_unix_connection(SYNC_SOCKET.path(self._records))
-        except OSError as error:
-            raise Refused("the source's guard does not answer", hint=only_up("there")) from error
-        await relay((reader, near_writer), (near_reader, writer))
 
     async def _answer(self, request: Mapping[str, Any]) -> Mapping[str, Any]:
         match request["ask"]:
@@ -195,6 +186,15 @@ class Link:
                 return channel.parse_answer(await reader.readline())
         except OSError as error:
             raise Refused("its guard does not answer", hint=only_up("there")) from error
+
+
+async def _relay_to_guard(socket: Path, reader: _Reader, writer: _Writer) -> None:
+    """Relay a request for files or images to the guard. This container has neither those nor Docker's socket."""
+    try:
+        near_reader, near_writer = await asyncio.open_unix_connection(socket, limit=CHUNK)
+    except OSError as error:
+        raise Refused("the source's guard does not answer", hint=only_up("there")) from error
+    await relay((reader, near_writer), (near_reader, writer))
 
 
 async def _relay_to_rsync(reader: _Reader, writer: _Writer) -> None:

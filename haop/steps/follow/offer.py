@@ -169,7 +169,7 @@ def admit(
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
     keys: dict[str, object] = {"port": port, "peer": peer} if peer else {"port": port}
     record = None if chosen is None else recording.source_record(project, offer.application, chosen, declined)
-    keys["files"] = True if record else None
+    keys["files"] = bool(record) if offer.application else None
     if not link and offer.application and offer.application.exclude:
         keys["exclude"] = [*offer.application.exclude]
     linked = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=keys)))

@@ -124,9 +124,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> PromotionPlan:
     )
 
 
-def with_application(
-    project: Project, promotion: PromotionPlan, *, start: bool | None, is_asked: bool
-) -> PromotionPlan:
+def with_application(project: Project, promotion: PromotionPlan, *, start: bool | None) -> PromotionPlan:
     """Return the plan, extended by what happens to the application.
 
     The application's start is no question of its own: a script may answer only one.
@@ -135,21 +133,19 @@ def with_application(
         project: this machine's.
         promotion: the plan for the database.
         start: what a flag says.
-        is_asked: a person will answer the plan's question.
 
     Raises:
         Refused: the flag asks for an application that haop does not know.
     """
     paired = pairing.read(project.records)
     assert paired
-    is_agreed, services, term = is_asked, promotion.services, paired.term + 1
+    is_agreed, services, term = True, promotion.services, paired.term + 1
     if not override_of(project):
         if start:
             raise Refused("only an adopted application can be started", hint="omit --start-application")
         is_agreed = False
     elif promotion.way is PromotionKind.TAKE_BACK:
         services, term = tuple(stopping.stopped_services(project)), paired.term + 2
-        is_agreed = is_asked or bool(services)  # haop has stopped them
     elif promotion.way is PromotionKind.RESUME:
         is_agreed, term = False, paired.term
         if (earlier := CONSENT_TO_START.read(project)) and earlier.term == term:
@@ -171,8 +167,7 @@ def _application_lines(project: Project, promotion: PromotionPlan) -> Iterator[s
     is_hand_over = promotion.way in {PromotionKind.PLANNED, PromotionKind.FENCING}
     if not promotion.starts_application:
         if is_hand_over:
-            offer = "; or let haop do that: --start-application" if override_of(project) else ""
-            yield f"stop the application on {promotion.peer}, and start it here{offer}"
+            yield f"stop the application on {promotion.peer}, and start it here"
         return
     if is_hand_over and not promotion.stops_application:
         yield f"the haop on {promotion.peer} cannot stop the application: stop it there yourself"

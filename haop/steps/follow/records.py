@@ -69,6 +69,27 @@ SOURCE_SERVICES_LOCK = Entry(
 GUARD_SOCKET = Entry(
     "link/guard", about="The guard answers the link here.", kind=Kind.SOCKET, deleted=Deleted.WITH_PAIRING
 )
+IMAGE_SOCKET = Entry(
+    "link/images",
+    about="The source's guard answers the link's requests for the application's images here.",
+    kind=Kind.SOCKET,
+    deleted=Deleted.WITH_PAIRING,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class FetchedImage:
+    name: str
+    id: str
+
+
+FETCHED_IMAGES = Record(
+    "fetched-images.json",
+    list[FetchedImage],
+    about="The images that the follower's guard has fetched, and removes once the source no longer runs them.",
+    deleted=Deleted.WITH_PAIRING,
+    repair="delete it",
+)
 FOLLOWER_HOLD = Entry(
     "link/held",
     about="Until its time of change, the link refuses the follower's sessions.",

@@ -1,4 +1,4 @@
-"""Runs haop and Docker on the source's machine, through ssh. Only the set-up and new images need it."""
+"""Runs haop and Docker on the source's machine, through ssh. Only the set-up needs it."""
 
 import json
 import re

@@ -20,6 +20,7 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.steps.file_sync import containers, synced_mounts
 from haop.steps.follow.application import readiness, starting
+from haop.steps.follow.application.image_link import OtherMachine
 from haop.steps.follow.application.service_images import stale_hint, stale_message
 from haop.steps.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.steps.follow.records import CONSENT_TO_START, Consent
@@ -69,7 +70,7 @@ class Serving:
             if self._plan.starts_application:
                 self._create(self._application)
             elif synced_mounts.read_if_enabled(self._project):
-                self._application.get_images(self._url(), self._operator)
+                self._application.get_images(self._origin(), self._operator)
         with tolerated("the pooler will start later"):
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
 
@@ -127,10 +128,9 @@ class Serving:
         except HaopError as error:
             self._fail(error)
 
-    def _url(self) -> str | None:
-        """Return the other machine's URL for ssh, unless the operator has just said that it is off."""
-        paired = pairing.read(self._project.records)
-        return paired.url if paired and self._plan.way is not PromotionKind.ALONE else None
+    def _origin(self) -> OtherMachine | None:
+        """Return the other machine as an origin of images, unless the operator has just said that it is off."""
+        return None if self._plan.must_confirm_peer_off else OtherMachine(self._project)
 
     def _create(self, application: starting.Application) -> None:
         paired, without = (
@@ -138,7 +138,7 @@ class Serving:
             "or go on without it: haop promote --no-start-application",
         )
         assert paired
-        if failures := application.get_images(self._url(), self._operator):
+        if failures := application.get_images(self._origin(), self._operator):
             message = "; ".join(f"{stale_message([image], paired)}: {why}" for image, why in failures.items())
             raise Refused(message, hint=stale_hint(failures, paired) + f"; {without}")
         try:
@@ -160,7 +160,7 @@ class Serving:
             application.record_stale()
             return
         try:
-            application.start(self._url(), operator)
+            application.start(self._origin(), operator)
         except HaopError as error:
             operator.warn(
                 f"the application did not start: {error.message}", error.hint or application.services.command()

@@ -107,9 +107,7 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     if planned.keys["files"]:
         if not (adoption and adoption.override):
             raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
-        sync_plan = application_setup.plan_file_sync(
-            remote, offer, root, spec, adoption, adds_mounts=bool(options.files), progress=progress
-        )
+        sync_plan = application_setup.plan_file_sync(remote, offer, root, spec, adoption, progress=progress)
         file_sync_plan.require_disk(sync_plan, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
         planned = replace(planned, application=sync_plan)
     return replace(planned, lines=(*_plan_lines(planned, free, is_clone=is_clone), *_file_sync_lines(planned)))
@@ -170,14 +168,14 @@ def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoin
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
     if name in applied_volume.clusters():
         raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
-    survey, copied = application_setup.survey_to_sync(options, offer, link_of(spec), is_new=True), None
+    survey, copied = application_setup.survey_to_sync(options, offer, link_of(spec)), None
     if original and survey:
         copied = application_setup.expected_folder(original, survey, root, name)
     elif original and original.override and original.done:
         copied = copied_folder.plan(original, root.parent, root.name)
     site, keys = (
         FollowerSite(root=root, name=name, source=source, copy=copied),
-        _follow_keys(source, options.exclude, has_files=bool(survey)),
+        _follow_keys(offer, source, options.exclude, has_files=bool(survey)),
     )
     text = toml_text.with_table(project_files.follower_config(offer, site), TABLE, keys)
     if survey and copied:
@@ -197,8 +195,8 @@ def _plan_existing_follower(
     if adoption and adoption.override and relocation.has_moved(adoption.override, root):
         raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
     link = link_of(project.spec)
-    survey = application_setup.survey_to_sync(options, offer, link, is_new=False)
-    keys = _follow_keys(source, (*(link.exclude if link else ()), *options.exclude), has_files=bool(survey))
+    survey = application_setup.survey_to_sync(options, offer, link)
+    keys = _follow_keys(offer, source, (*(link.exclude if link else ()), *options.exclude), has_files=bool(survey))
     is_clone = reclone.is_needed(Cluster.of(project), offer)
     planned = FollowPlan(
         remote=remote,
@@ -212,9 +210,10 @@ def _plan_existing_follower(
     return planned, is_clone
 
 
-def _follow_keys(source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dict[str, object]:
+def _follow_keys(offer: Offer, source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dict[str, object]:
     """Return the keys to set under `[follow]`; the value None removes a key."""
-    return {"peer": str(source), "files": has_files or None, "exclude": [*dict.fromkeys(exclude)] or None}
+    files = has_files if offer.application else None
+    return {"peer": str(source), "files": files, "exclude": [*dict.fromkeys(exclude)] or None}
 
 
 def _project_folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> Path:

@@ -30,6 +30,8 @@ _EXCLUDED = {
     "cluster.name": "",
     "cluster.runtime": "",
     "cluster.engine": "",
+    "cluster.durability": "",
+    "cluster.sync_strict": "",
     "database.require_tls": "over several hosts only the clients of an endpoint can do without TLS",
     "guard": "Patroni fails over instead; for metrics, use [monitoring]",
     "local": "the nodes run in containers",
@@ -56,6 +58,7 @@ _EXCLUDED = {
 _RECOVERY = ("write_recovery", "read_recovery")
 _REASONS = {
     **_EXCLUDED,
+    **dict.fromkeys(("cluster.durability", "cluster.sync_strict"), "--durability chooses it"),
     **{f"objectives.{key}": "a failover between hosts takes longer" for key in _RECOVERY},
     "endpoint.stop_with_stack": "the nodes are on several machines",
     "backup.repository": "each cluster needs a folder of its own",
@@ -100,7 +103,8 @@ def project_files(old: Project, folder: Path, options: InitOptions) -> tuple[dic
 def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> ClusterSpec:
     """Return the new cluster's spec for the template of `haop init`. Its node numbers continue the old cluster's."""
     names = tuple(node.name for node in old.nodes)
-    options = replace(options, postgres=old.postgres, engine="patroni", durability=str(old.durability))
+    durability = options.durability or ("sync_strict" if old.sync_strict else None)  # no default weakens it
+    options = replace(options, postgres=old.postgres, engine="patroni", durability=durability)
     endpoint = _endpoint(old.endpoint) if old.endpoint else None
     if endpoint and not endpoint.service and old.deployment.has_service_network:
         endpoint = replace(endpoint, network=old.name, aliases=(*names, *old.sidecars.keys() & {Pooler.name}))
@@ -121,7 +125,6 @@ def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> Clus
         nodes=tuple(replace(node, name=f"db{len(names) + i}") for i, node in enumerate(new.nodes, 1)),
         parameters=old.parameters,
         hosts=replace(new.hosts, followers=names, allow=_client_networks(old)),
-        sync_strict=old.sync_strict,
         endpoint=endpoint,
         require_tls=old.require_tls or not endpoint,
     )

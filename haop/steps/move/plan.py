@@ -7,8 +7,7 @@ from pathlib import Path
 from haop.addons.unreplicated import unlogged
 from haop.core.cluster import Cluster
 from haop.core.operations.init import ALLOW_REMARK
-from haop.core.project import CONFIG, differences, moved
-from haop.model.config.spec import Durability
+from haop.core.project import differences, moved
 from haop.steps.move import checks, services
 from haop.steps.move.stage import Stage, stage_of
 
@@ -58,11 +57,6 @@ def _warnings(old: Cluster, new: Cluster, folder: Path) -> Iterator[str]:
         yield f"{finding.message}; {finding.hint}"
     for slot in checks.uncopied_slots(old):
         yield f"the replication slot {slot} is not copied: create it again afterwards"
-    if new.project.spec.hosts and new.project.spec.durability is Durability.ASYNC:
-        yield (
-            'durability is "async": a failover between hosts can lose the last commits; to lose none, '
-            f'set durability = "sync" in {folder / CONFIG} after the move, then: haop up'
-        )
     if not (hosts := new.project.spec.hosts) or new.project.spec.application.service:
         return
     if hosts.allow == ():

@@ -30,6 +30,14 @@ class ServingCluster(NamedTuple):
     accepted: Sequence[str] = ()  # those to which the operator has agreed
 
 
+class TargetOptions(NamedTuple):
+    """The options of `haop move` that describe the new cluster; None: haop chooses."""
+
+    nodes: int | None
+    hosts: tuple[str, ...]
+    durability: str | None
+
+
 class MoveOutcome(NamedTuple):
     """The plan of a move, and its result unless it was a dry run."""
 
@@ -57,7 +65,7 @@ def source_folder(folder: Path, to: Path | None, *, back: bool) -> Path:
     return chosen
 
 
-def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> MoveOutcome:
+def move(cluster: Cluster, to: Path | None, target: TargetOptions, operator: Operator) -> MoveOutcome:
     """Replace this cluster by the cluster in the folder `to`; if `to` is None, move the database back to this one.
 
     The caller must hold this cluster's lock.
@@ -69,22 +77,20 @@ def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[s
     if not to:
         checks.require_possible(old := _counterpart(cluster), cluster)
         return _move(old, cluster, cluster, confirm, operator, reasons={})
-    new = successor.create(cluster, to.resolve(), _options(nodes, hosts))
-    _require_node_count(new, nodes)
+    new = successor.create(cluster, to.resolve(), _init_options(target))
+    _require_agreement(new, target)
     checks.require_possible(cluster, Cluster.of(new.project))
     new = successor.prepare(cluster, new, operator)
     return _move(cluster, Cluster.of(new.project), cluster, confirm, operator, reasons=new.reasons)
 
 
-def dry_run(
-    cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator
-) -> MoveOutcome:
+def dry_run(cluster: Cluster, to: Path | None, target: TargetOptions, operator: Operator) -> MoveOutcome:
     """Run the checks of a move, and show and return its plan. Changes nothing, and asks nothing."""
     if not to:
         with _locked(old := _counterpart(cluster)):
             return _check_and_plan(old, cluster, cluster.project.root, operator, reasons={})
-    with successor.drafted(cluster, to.resolve(), _options(nodes, hosts)) as draft:
-        _require_node_count(draft, nodes)
+    with successor.drafted(cluster, to.resolve(), _init_options(target)) as draft:
+        _require_agreement(draft, target)
         new = Cluster.of(draft.project)
         with _locked(new) if new.project.is_applied else nullcontext():  # else its locks would be new files
             return _check_and_plan(cluster, new, to.resolve(), operator, reasons=draft.reasons)
@@ -170,13 +176,20 @@ def _locked(cluster: Cluster) -> AbstractContextManager[None]:
     return command_lock.held(cluster.project, cluster.engine, "move", needs="etcd may be down")
 
 
-def _options(nodes: int | None, hosts: Sequence[str]) -> InitOptions:
-    return InitOptions(nodes=nodes or 3, hosts=tuple(hosts))
+def _init_options(target: TargetOptions) -> InitOptions:
+    return InitOptions(nodes=target.nodes or 3, hosts=target.hosts, durability=target.durability)
 
 
-def _require_node_count(new: successor.Successor, nodes: int | None) -> None:
-    if nodes and nodes != (count := len(new.project.spec.nodes)):
-        raise Refused(f"{new.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
+def _require_agreement(new: successor.Successor, target: TargetOptions) -> None:
+    """Refuse an option that contradicts the `haop.toml` of an earlier attempt."""
+    root, spec = new.project.root, new.project.spec
+    if target.nodes and target.nodes != len(spec.nodes):
+        message = f"{root} has {len(spec.nodes)} nodes, not {target.nodes}"
+        raise Refused(message, hint="omit --nodes, or edit its haop.toml")
+    durability = "sync_strict" if spec.sync_strict else spec.durability
+    if target.durability and target.durability != durability:
+        message = f"{root} has the durability {durability}, not {target.durability}"
+        raise Refused(message, hint="omit --durability, or edit its haop.toml")
 
 
 def _confirm(question: str, operator: Operator) -> None:

@@ -25,6 +25,7 @@ class LinkSettings(Sidecar):
     port: int = PORT
     peer: Endpoint | None = None  # None: only the other machine can begin a connection
     files: bool = False  # whether the follower keeps a copy of the application's files
+    declines_files: bool = False  # `files = false` is written, which 0.6.0 never did
     exclude: tuple[str, ...] = ()  # mounts, or paths in them
     image: str | None = None
 
@@ -43,7 +44,8 @@ class LinkSettings(Sidecar):
         if found and not 0 < int(found[2]) < 2**16:
             raise SpecError(table.key("peer"), f"expected a port from 1 to 65535, not {found[2]}")
         peer = Endpoint(found[1], int(found[2])) if found else None
-        return cls(port=port, peer=peer, files=files, exclude=exclude)
+        declines_files = not files and "files" in table.values
+        return cls(port=port, peer=peer, files=files, declines_files=declines_files, exclude=exclude)
 
 
 def link_of(spec: ClusterSpec) -> LinkSettings | None:

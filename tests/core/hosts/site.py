@@ -38,18 +38,19 @@ def machines(count: int) -> Iterator[list[Host]]:
 class Site:
     """A cluster that starts with one node on each of three hosts; the other machines are spare."""
 
-    def __init__(self, folder: Path, machines: list[Host], durability: str, *, fast_failover: bool = False) -> None:
-        """`durability` may also be "sync_strict"."""
+    def __init__(
+        self, folder: Path, machines: list[Host], durability: str | None = None, *, fast_failover: bool = False
+    ) -> None:
+        """`durability` is a value of `haop init --durability`; None is haop's default."""
         self.machines = machines
         self.hosts = {machine.name: machine for machine in machines[:3]}
         self.nodes = {f"db{name[1:]}": name for name in self.hosts}
         options = [machine.option for machine in self.hosts.values()]
-        mode = durability.removesuffix("_strict")
-        made = support.make_project(folder / "shop", runtime="hosts", hosts=options, durability=mode, nodes=3)
+        made = support.make_project(folder / "shop", runtime="hosts", hosts=options, durability=durability, nodes=3)
         self.root, self.name = made.project.root, made.project.spec.name
         self._numbers = itertools.count(max(int(machine.address.rpartition(".")[2]) for machine in machines) + 1)
-        if durability == "sync_strict":
-            set_fast_failover(self.root, on=fast_failover)
+        if fast_failover:
+            set_fast_failover(self.root)
         self.ok("up")
         self.sql("CREATE TABLE numbers (n int PRIMARY KEY); GRANT ALL ON numbers TO PUBLIC")
         self.sql("CREATE TABLE ballast AS SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n")

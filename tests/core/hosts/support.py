@@ -56,15 +56,15 @@ def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
 
 
 @contextmanager
-def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
+def move_target(old: Cluster, where: Path, nodes: int = 2) -> Iterator[Cluster]:
     """The project that `haop move` would create for the cluster: on this machine, on free ports, not started.
 
     Containers can reach its address, which `haop move --back` requires.
     """
     options = InitOptions(
         name=f"{old.project.spec.name}-moved",
-        nodes=2,
-        first_port=support.free_ports(2, 11000, 250),
+        nodes=nodes,
+        first_port=support.free_ports(nodes, 11000, 250),
         hosts=(this_host(),),
     )
     config = successor.create(old, where, options).project.root / "haop.toml"

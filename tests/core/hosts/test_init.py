@@ -24,3 +24,18 @@ def test_docker_context_is_resolved_to_its_address(haop: Haop, tmp_path: Path, m
     assert done.code == 0, done.err
     document = tomllib.loads((tmp_path / "shop" / "haop.toml").read_text())
     assert document["hosts"] == [{"name": "h1", "docker": "ssh://ops@h1", "address": "10.0.0.1"}]
+
+
+@pytest.mark.parametrize(("options", "expected"), [
+    (("--nodes=2",), ("sync", None)),
+    (("--nodes=3",), ("sync", True)),
+    (("--nodes=3", "--durability=sync"), ("sync", None)),
+    (("--nodes=3", "--durability=async"), ("async", None)),
+    (("--nodes=2", "--durability=sync_strict"), ("sync", True)),
+])  # fmt: skip
+def test_commits_wait_for_a_standby_unless_that_is_declined(haop, tmp_path, options, expected):
+    hosts = (f"--host=h{number}=ssh://ops@h{number},10.0.0.{number}" for number in (1, 2, 3))
+    done = haop("init", str(tmp_path / "shop"), "--engine=patroni", "--postgres=18", *hosts, *options)
+    assert done.code == 0, done.err
+    written = tomllib.loads((tmp_path / "shop" / "haop.toml").read_text())["cluster"]
+    assert (written["durability"], written.get("sync_strict")) == expected

@@ -23,7 +23,7 @@ from tests.backup.support import (
     write,
 )
 from tests.conftest import require_compose
-from tests.core.hosts.support import move_target
+from tests.core.hosts.support import Writer, move_target
 from tests.monitoring.support import docker_bridge_address
 from tests.releases.versions import append
 
@@ -66,6 +66,27 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             assert (done.code, "without a configuration" in done.out) == (0, True)
             assert rows(restored) == {*range(1, 21)}
             assert restored.project.spec.sidecars["backup"].keep_monthly == 3
+
+
+def test_asynchronous_cluster_moves_to_three_nodes_whose_commits_wait_and_back(haop, folder):
+    require_compose()
+    made = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
+    made = with_repository(made, folder / "backups", "times = []\naccept_same_disk = true\n")
+    with support.running(made) as old, move_target(old, folder / "new", nodes=3) as new:
+        take_backup(old)
+        ends = [new.runtime.endpoint(node.name) for node in new.project.spec.nodes]
+        with Writer(old, [(end.host, end.port) for end in ends]) as writer:
+            assert (done := haop("-C", "old", "move", "new", "--yes")).code == 0, done
+            assert 'cluster.durability: "async" becomes "sync"' in done.err
+            states = "SELECT sync_state FROM pg_stat_replication WHERE application_name LIKE 'db%'"
+            assert "quorum" in {state for (state,) in support.sql(new, support.primary_of(new), states)}
+            assert new.project.spec.sync_strict
+            writer.await_more()
+            assert (done := haop("-C", "old", "move", "--back", "--yes")).code == 0, done.out + done.err
+            writer.await_more()
+        kept = support.sql(old, support.primary_of(old), "SELECT n FROM moved", database="shop")
+        assert {*writer.acknowledged} <= {n for (n,) in kept}
+        assert support.sql(old, support.primary_of(old), "SHOW synchronous_standby_names") == [("",)]
 
 
 def test_move_keeps_the_settings_of_init_scripts_and_names_what_is_lost(haop, folder):

@@ -47,7 +47,7 @@ CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.ar
 @pytest.fixture(scope="module")
 def site() -> Iterator[Site]:
     with lab_of(4) as made, support.folder() as folder:
-        yield Site(folder, made, "sync")
+        yield Site(folder, made)
 
 
 @pytest.fixture
@@ -246,6 +246,31 @@ def powered_off(site, node, _others):
         site.machine(node).start()
 
 
+def test_primary_that_is_cut_off_loses_no_acknowledged_commit_by_default(site):
+    """Its clients still reach it. It first loses only its standbys' streams, and must not go on alone."""
+    site.await_health()
+    old = site.primary
+    others = sorted(site.nodes.keys() - {old})
+
+    def waits_for_any_standby():
+        return "*" in site.sql("SHOW synchronous_standby_names", old)[0][0]
+
+    def is_replaced():
+        return any(site.sql("SELECT pg_is_in_recovery()", node) == [(False,)] for node in others)
+
+    with Clients(site) as clients:
+        with site.deaf(old, others, "tcp dport 5432"):
+            site.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication", old)
+            wait_until(waits_for_any_standby, deadline=60, pause=0.5, waiting_for="Patroni to miss the standbys")
+        clients.await_more()
+        site.await_health()
+        with site.deaf(old, others):
+            wait_until(is_replaced, deadline=90, pause=0.5, waiting_for="another primary")
+            clients.await_more()
+        site.await_health(180)
+        assert (site.primary in others, clients.lost(), clients.two_primaries()) == (True, set(), [])
+
+
 def test_fast_failover_ends_the_lease_of_a_primary_that_is_cut_off_or_powered_off(site):
     """Its clients still reach the one that is cut off."""
     config = site.root / "haop.toml"
@@ -369,6 +394,12 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(haop: Haop, 
     assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
     assert "acknowledged the loss" in haop("-C", str(cluster.project.root), "acknowledge").out
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
+    assert "remove sync_strict" in site.findings()["sync-unsatisfied"]["hint"]
+    config = site.root / "haop.toml"
+    config.write_text(config.read_text().replace("\nsync_strict", "\n# sync_strict"))
+    assert site.haop("up", "--yes").returncode == 3
+    assert site.sql("SHOW synchronous_standby_names", left) == [("",)]
+    site.sql("INSERT INTO last_words VALUES (2)", left)
     for machine in lost:
         machine.lose_data()
         machine.start()

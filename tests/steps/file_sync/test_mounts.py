@@ -19,9 +19,9 @@ from haop.application.relocation import with_paths_in
 from haop.application.sizes import Size
 from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError, Refused
-from haop.model.application_report import Image, RunningService, ServicesReport
+from haop.model.application_report import AddedMount, Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
-from haop.steps.file_sync import plan, survey
+from haop.steps.file_sync import new_mounts, plan, survey
 from haop.steps.file_sync.records import SYNCED_MOUNTS
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import promotion_plan
@@ -91,12 +91,12 @@ def lines_in(folder, source):
     return replace(lines, project=replace(lines.project, name="spare"))
 
 
-def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, adds_mounts=True, **changes):
+def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, **changes):
     def measure(names):
         return dict.fromkeys(names, Size(2048, 1))
 
     lines, found = lines_in(folder, source), replace(source[1], **changes)
-    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine, "adds_mounts": adds_mounts}
+    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine}
     return plan.plan_sync(found, lines, limits_of(lines), measure, **options)
 
 
@@ -242,12 +242,33 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
         list(promotion_plan.describe_missing(project, own, can_wait=True))
 
 
-def test_only_files_adds_a_place(source, tmp_path):
+def test_a_repeat_adds_a_place(source, tmp_path):
     earlier = planned(source, tmp_path, exclude=("fixed",)).record
-    plain = planned(source, tmp_path, earlier=earlier, adds_mounts=False)
-    assert plain.record == earlier
-    assert "not copied: fixed (new; to add it: haop follow --files)" in plan.describe(plain)
-    assert "fixed" in planned(source, tmp_path, earlier=earlier).chosen
+    assert "new: copy fixed" in str([*plan.describe(planned(source, tmp_path, earlier=earlier))])
+
+
+@pytest.mark.parametrize(("name", "is_private", "is_added"), [
+    ("../new", False, True), ("../empty", False, True), ("../closed/new", True, True),
+    ("../full", False, False), ("../full/file", False, False), ("../link", False, False), ("../excluded", False, False),
+    ("/etc/new", False, False), ("~/.ssh/new", False, False), ("./shop-ha/new", False, False),
+    ("./data/postgres/new", False, False), ("shop-ha_db3", False, False), ("filled", False, False),
+    ("new", False, True),
+])  # fmt: skip
+def test_the_followers_guard_adds_only_a_place_that_is_open_and_empty(source, tmp_path, *, name, is_private, is_added):
+    folder = tmp_path / "spare"
+    for path in (folder, tmp_path / "empty", tmp_path / "full"):
+        path.mkdir()
+    (tmp_path / "full/file").touch()
+    (tmp_path / "link").symlink_to("/etc/new")
+    request = new_mounts.Request(
+        record=planned(source, folder).record,
+        project=lines_in(folder, source).project,
+        exclude=("../excluded",),
+        offered=(AddedMount(name=name, source=name, is_private=is_private),),
+        volume_folders={"filled": str(tmp_path / "full")},
+    )
+    after = new_mounts.decide_on_follower(request).record
+    assert [mount.name for mount in after.places if mount not in request.record.places] == [name] * is_added
 
 
 def test_a_new_volume_raises_an_alert_and_an_anonymous_one_is_named(source, tmp_path, monkeypatch):

@@ -22,7 +22,7 @@ from tests.steps.follow.pair import Machine, Pair, ssh_to_here
 
 pytestmark = pytest.mark.timeout(1200)
 
-START = ("promote", "--yes", "--start-application")
+START = ("promote", "--yes")
 SERVICES = {"cache", "web", "worker"}
 # `web` fails unless it can commit at once, and writes a last file while it stops.
 COMPOSE = """\
@@ -179,9 +179,9 @@ def test_failed_application_costs_no_standby_and_the_hint_starts_it(pair):
     assert (running(follower), policy(follower)) == (SERVICES, "always")
 
 
-def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
+def test_declined_start_copies_the_last_files_and_prints_the_command(pair):
     source, follower = by_role(pair)
-    with suspended(("-C", follower.folder, "promote", "--yes"), "before stop and fence") as process:
+    with suspended(("-C", follower.folder, *START, "--no-start-application"), "before stop and fence") as process:
         (source.folder / "uploads/late").touch()
         process.send_signal(signal.SIGCONT)
         output, _ = process.communicate()

@@ -170,25 +170,31 @@ def test_source_does_not_yield_if_another_program_has_started_a_container(projec
             held.require_unbroken()
 
 
-def planned(project, way, services=None, *, start=None, is_asked=False):
-    return promotion_plan.with_application(
-        project, PromotionPlan(way, "first", services=services), start=start, is_asked=is_asked
-    )
+def test_guard_stops_the_application_of_a_machine_that_returns_after_a_promotion(project, docker, monkeypatch):
+    monkeypatch.setattr(lease.synced_mounts, "read_if_enabled", bool)
+    with closing(lease.Lease(project)) as held:
+        held.reconcile_application(Stage.DEMOTED)
+        eventually(lambda: not (stopping.running_services(project) or stopping.stopped_services(project)))
+    assert docker.found["web"].restart == "no"
+
+
+def planned(project, way, services=None, *, start=None):
+    return promotion_plan.with_application(project, PromotionPlan(way, "first", services=services), start=start)
 
 
 @pytest.mark.parametrize(
     "way", [PromotionKind.PLANNED, PromotionKind.FENCING, PromotionKind.ALONE, PromotionKind.TAKE_BACK]
 )
-def test_person_or_flag_agrees_to_the_start(project, way):
-    assert not planned(project, way).starts_application
-    assert not planned(project, way, start=False, is_asked=True).starts_application
+def test_application_starts_unless_a_flag_declines(project, way):
+    assert planned(project, way).starts_application
+    assert not planned(project, way, start=False).starts_application
     assert planned(project, way, start=True).starts_application
-    assert "haop starts the application" in planned(project, way, is_asked=True).lines[-1]
+    assert "haop starts the application" in planned(project, way).lines[-1]
 
 
 def test_consent_counts_only_for_its_own_promotion(project):
     CONSENT_TO_START.write(project, Consent(2, ("web",)))
-    assert not planned(project, PromotionKind.RESUME, is_asked=True).starts_application
+    assert not planned(project, PromotionKind.RESUME).starts_application
     CONSENT_TO_START.write(project, Consent(4, ("web",)))
     resumed = planned(project, PromotionKind.RESUME)
     assert (resumed.starts_application, resumed.services) == (True, ("web",))

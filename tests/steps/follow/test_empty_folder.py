@@ -3,6 +3,7 @@
 import json
 import secrets
 import sqlite3
+import tomllib
 from contextlib import closing, contextmanager
 
 import pytest
@@ -90,7 +91,7 @@ def in_web(machine, script):
 def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     first, second, follow = machines
     project = f"spare{first.folder.name}"
-    assert "--files" in second.transcript(*follow, "--yes", code=2).stderr
+    assert "--files" in second.transcript(*follow, "--no-files", "--yes", code=2).stderr
     with closing(sqlite3.connect(first.folder / "web/job queue")) as database:
         database.execute("CREATE TABLE jobs (name)")
     plan = json.loads(second.haop(*follow, "--dry-run", "--json"))["plan"]
@@ -107,7 +108,7 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     compose = first.folder / "compose.yaml"
     compose.write_text(compose.read_text().replace('"cache:/cache"', '"cache:/cache", "later:/later"'))
     assert first.await_finding("files-not-copied")["message"].endswith(": later")
-    repeated = second.transcript("follow", "--files", "--yes")
+    repeated = second.transcript("follow", "--yes")
     assert "new: copy later" in repeated.stderr
     assert (repeated.stdout + repeated.stderr).count("ok copy the application's files") == 1
     assert copied(first).keys() == copied(second).keys() == {".", "uploads", "later"}
@@ -124,7 +125,10 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     assert second.run("docker", "compose", "ps", "--all", "--quiet", "db")
 
     second.haop("follow", "--no-files", "--yes")
+    second.haop("follow", "--yes")
     assert (copied(first), copied(second)) == (None, None)
+    for machine in (first, second):
+        assert tomllib.loads(load(find(machine.folder)).config)["follow"]["files"] is False
     assert not stacks.docker("ps", "--all", "--quiet", f"--filter=name={container}")
     assert (second.folder / ".env").read_text() == "PASSWORD=secret"
 
@@ -140,7 +144,7 @@ def following():
         compose = first.folder / "compose.yaml"
         compose.write_text(compose.read_text().replace("    init: true\n", "    init: true\n    env_file: web.env\n"))
         (first.folder / "web.env").write_text("URL=postgres://app:secret@db/app")
-        second.haop(*follow, "--files", "--yes")
+        second.haop(*follow, "--yes")
         yield first, second
 
 
@@ -161,7 +165,9 @@ def test_a_mass_deletion_is_held_and_an_uncopied_volume_refuses_a_hand_over(foll
     (first.folder / "more.yaml").write_text('services: {web: {volumes: ["later:/later"]}}')
     files = [f"--file={each}.yaml" for each in ("compose", "compose.override", "more")]
     first.run("docker", "compose", *files, "up", "--detach", "web")
-    assert [each.message.rpartition("_")[2] for each in problems_of(second)] == ["later"]
+    poll(lambda: "later" in copied(second), deadline=60, waiting_for="the guards to add the volume")
+    (problem,) = problems_of(second)  # The files are copied, but a promotion would not mount them.
+    assert "name later in the Compose files" in problem.hint
     assert "does not copy" in second.transcript("promote", "--yes", code=2).stderr
 
     (first.folder / "more.yaml").unlink()

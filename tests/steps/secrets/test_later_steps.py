@@ -51,7 +51,7 @@ def test_second_machine_builds_the_application_without_secrets(stack):
 
             assert exposed(second.folder, project) == exposed(stack.folder, stack.project) == set()
             assert (project / ".haop").resolve() != (stack.project / ".haop").resolve()
-            second.haop("promote", "--yes")
+            second.haop("promote", "--yes", "--no-start-application")
             assert second.haop("psql", "-XAtc", "SELECT count(*) FROM orders") == "1000"
         finally:
             remove_all(f"{stack.name}.*-guard-", "ps --all --quiet", "rm --force")

@@ -213,10 +213,11 @@ def sync_one_standby(facts: Facts) -> Results:
     spec = facts.spec
     if spec.durability is Durability.SYNC and len(spec.nodes) == 2:
         until = "it is back" if spec.sync_strict else f"{spec.deployment.failover_by} stops waiting for it"
-        yield warning(
-            f"durability is sync with one standby: if it fails, commits are blocked until {until}",
-            hint=Hint("add a third node to haop.toml, then haop up; or durability = async", "up"),
-        )
+        message = f"durability is sync with one standby: if it fails, commits are blocked until {until}"
+        # Over hosts, sync is the default for two nodes, because a failover with async loses commits.
+        report = info if spec.hosts and not spec.sync_strict else warning
+        hint = Hint("add a third node to haop.toml, then haop up", "up")
+        yield report(message, hint=hint if spec.hosts else hint + "; or durability = async")
 
 
 @_check("salvage-large")

@@ -92,9 +92,7 @@ def missing_files(override: Override) -> list[str]:
 
 def _require_files(override: Override, original: Override) -> None:
     if missing := missing_files(override):
-        hint = (
-            f"let haop copy the application: add --files; or copy {original.project.folder} here yourself, and repeat"
-        )
+        hint = f"let haop copy the application: --files; or copy {original.project.folder} here yourself, and repeat"
         raise Refused(f"the source belongs to an application, and there is no {missing[0]}", hint=hint)
 
 

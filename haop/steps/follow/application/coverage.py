@@ -13,6 +13,7 @@ from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Project
 from haop.core.state.records.pairing import PEER_FILES, Pairing, Stage
 from haop.errors import HaopError
+from haop.model.application_report import AddedMount, ServicesReport
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -33,9 +34,7 @@ def findings(project: Project, paired: Pairing) -> Iterator[Finding]:
 
     Only a command sees these findings, because they need the application's folder.
     """
-    command = f"{follow_command(paired)} --files"
-    if paired.stage is not Stage.FOLLOWER:
-        command = f"on {paired.peer}: haop follow --files"
+    command = follow_command(paired) if paired.stage is Stage.FOLLOWER else f"on {paired.peer}: haop follow"
     if not (record := SYNCED_MOUNTS.read(project)):
         message = "[follow] has files = true, but no mounts are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
@@ -56,7 +55,7 @@ def follower_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
             or found.problem
         ):
             return
-        command, exclude = f"{follow_command(paired)} --files", (*found.exclude, *peer_exclude(project))
+        command, exclude = follow_command(paired), (*found.exclude, *peer_exclude(project))
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
         yield from (each for each in mount_findings(found, record, exclude, command) if each.code == NOT_COPIED)
@@ -68,11 +67,35 @@ def follower_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
             yield Finding(code="follower-lacks-images", severity=Severity.INFO, message=message)
 
 
-def new_volume_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
-    """Yield a finding if the application uses volumes of its Compose project that are not synced.
+def recorded_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
+    """Yield the findings that need no Compose file: for the guard, and for a cluster without the file sync."""
+    link, record = link_of(project.spec), synced_mounts.read_if_enabled(project)
+    if paired.stage is Stage.SOURCE:
+        yield from new_volume_findings(project, paired)
+    elif paired.stage is Stage.FOLLOWER and link and record:
+        exclude = (*link.exclude, *peer_exclude(project))
+        if offers := missing_offers(running_services.read_source(project.records), record, exclude):
+            yield _not_copied([offer.name for offer in offers], follow_command(paired))
+    elif paired.stage is Stage.FOLLOWER and link and not (link.files or link.declines_files) and override_of(project):
+        yield Finding(
+            code="files-not-set-up",
+            severity=Severity.WARNING,
+            message="this follower has no copy of the application's files, and they were not declined",
+            hint=f"copy them: {follow_command(paired)} --files; or decline them with --no-files",
+        )
 
-    This is for the source's guard, which reads no Compose file.
-    """
+
+def missing_offers(
+    report: ServicesReport | None, record: SyncedMounts, exclude: Sequence[str]
+) -> tuple[AddedMount, ...]:
+    """Return the mounts that the source has added, and that this follower neither syncs nor leaves out. Pure."""
+    known = {*record.declined, *(mount.name for mount in record.places)}
+    offers = dict.fromkeys(offer for _, _, offer in (report.added() if report else ()))
+    return tuple(offer for offer in offers if offer.name not in known and not is_excluded(offer.name, exclude))
+
+
+def new_volume_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
+    """Yield a finding if the source's containers use volumes of their Compose project that are not synced."""
     report, record = running_services.read_own(project.records, paired.term), synced_mounts.read_if_enabled(project)
     if not (report and record and (override := override_of(project)) and (link := link_of(project.spec))):
         return
@@ -80,7 +103,7 @@ def new_volume_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
     known = {*record.declined, *exclude, *(each.name for each in record.places)}
     volumes = {source for _, _, source in report.uncopied() if source.startswith(prefix)} - known
     if names := sorted({each.removeprefix(prefix) for each in volumes} - known):
-        yield _not_copied(names, f"on {paired.peer}: haop follow --files")
+        yield _not_copied(names, f"on {paired.peer}: haop follow")
 
 
 def unsyncable_mounts(project: Project) -> list[str]:
@@ -124,15 +147,17 @@ def _not_copied(names: Sequence[str], remedy: str) -> Finding:
 
 
 def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> dict[str, str]:
-    """Return the unsynced mounts of the source's containers that this machine's Compose files lack.
+    """Return the new mounts of the source's containers that this machine's Compose files lack.
 
-    The files here may be older, edited or fewer.
+    The files here may be older, edited or fewer. A promotion would not mount them, also if their files are copied.
     """
-    report = running_services.read_source(project.records)
+    if not (report := running_services.read_source(project.records)):
+        return {}
+    added = ((service, target, offer.name) for service, target, offer in report.added())
     return {
-        location: Omission.UNDECLARED
-        for service, target, location in (report.uncopied() if report else ())
-        if location and (service, target) not in found.targets and location not in record.declined
+        name: Omission.UNDECLARED
+        for service, target, name in (*report.uncopied(), *added)
+        if name and (service, target) not in found.targets and name not in record.declined
     }
 
 

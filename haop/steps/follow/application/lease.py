@@ -70,7 +70,7 @@ class Lease:
             raise Refused(f"another program has started {', '.join(running)} there", hint=_REPEAT)
 
     def reconcile_application(self, stage: Stage) -> None:
-        """Restart the stopped application on a source, or disable its restarts on a follower or demoted machine.
+        """Restart the stopped application on a source, or keep it stopped on a follower or demoted machine.
 
         Nothing happens while a switchover holds the application down. Call it often. It does not block.
         """
@@ -87,6 +87,11 @@ class Lease:
             if stage is Stage.SOURCE:
                 stopping.restore_containers(project, starts=True)
             elif stage in {Stage.FOLLOWER, Stage.DEMOTED} and not self._is_retired:
-                if synced_mounts.read_if_enabled(project) or stopping.stopped_services(project):
+                has_copy = synced_mounts.read_if_enabled(project)
+                if (
+                    has_copy and stage is Stage.DEMOTED
+                ):  # The promotion could not reach it, and its jobs would run twice.
+                    stopping.stop(project)
+                if has_copy or stopping.stopped_services(project):
                     stopping.keep_stopped(project)
                 self._is_retired = True

@@ -71,7 +71,7 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     stack = Stack(project.spec.name, paired, override, cluster.runtime.containers(node))
     stack_problems, is_password_checked = stack.examine(verifiers)
     if stale := service_images.ServiceImages(project, cluster.runtime.containers(node)).stale():
-        hint = service_images.stale_hint(stale, paired) + ("" if link.files else " --files")
+        hint = service_images.stale_hint(stale, paired) if link.files else f"{follow_command(paired)} --files"
         problems.append(Problem("image", service_images.stale_message(stale, paired), hint))
     return Readiness(
         copies_files=link.files,

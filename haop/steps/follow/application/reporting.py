@@ -19,7 +19,7 @@ from haop.core.project import Project
 from haop.core.state.record import converted
 from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import HaopError
-from haop.model.application_report import RunningService, ServicesReport
+from haop.model.application_report import AddedMount, RunningService, ServicesReport
 from haop.steps.file_sync import synced_mounts
 from haop.steps.follow.application import running_services
 from haop.steps.follow.application.service_images import ServiceImages, services_of
@@ -84,7 +84,8 @@ def observe(
     for name, container in sorted(containers.items(), key=lambda pair: (pair[1]["Created"], pair[0])):
         if service := _service_of_container(docker, site, container, known.get(name)):
             uncopied = dict(_unsynced_mounts(container, synced)) if synced and service.has_run else {}
-            found.append(replace(service, uncopied=uncopied))
+            added = dict(_added_mounts(container, synced)) if synced and service.has_run else {}
+            found.append(replace(service, uncopied=uncopied, added=added))
     return tuple(sorted(filter(None, found), key=lambda each: each.has_run))
 
 
@@ -111,8 +112,15 @@ def _idle_service(docker: Docker, site: ComposeLocation, service: str, name: str
     return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
 
 
+def _added_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iterator[tuple[str, AddedMount]]:
+    for mount in container["Mounts"]:
+        if added := synced.added.get(mount.get("Name") or mount["Source"]):
+            yield mount["Destination"], added
+
+
 def _unsynced_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iterator[tuple[str, str]]:
     for mount in container["Mounts"]:
         location = mount.get("Name") or mount["Source"]
-        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not synced.includes(location):
+        is_synced = synced.includes(location) or location in synced.added
+        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not is_synced:
             yield mount["Destination"], "" if data_mounts.is_anonymous(location) else location

@@ -21,7 +21,7 @@ from haop.model.finding import Finding, Severity, advice
 from haop.steps.follow import image_transfer
 from haop.steps.follow.application import running_services
 from haop.steps.follow.findings import follow_command
-from haop.steps.follow.remote import Remote
+from haop.steps.follow.image_transfer import ImageOrigin
 from haop.system.progress import Progress
 
 STALE = "follower-images-stale"
@@ -76,8 +76,10 @@ class ServiceImages:
         docker = self._docker
         return [each for each in self.stale() if docker.has_image(each.name) or not docker.has_image(each.image.id)]
 
-    def renew(self, stale: Iterable[SourceImage], url: str | None, progress: Progress) -> dict[SourceImage, str]:
-        """Get these images from their registries, or through ssh from `url`. Returns the failures, with reasons."""
+    def renew(
+        self, stale: Iterable[SourceImage], origin: ImageOrigin | None, progress: Progress
+    ) -> dict[SourceImage, str]:
+        """Get these images from their registries, or from `origin`. Returns the failures, with reasons."""
         failures = {}
         for each in stale:
             if each.names_other_version:
@@ -85,9 +87,7 @@ class ServiceImages:
                 continue
             try:
                 with progress.step(f"get the image {each.name}") as report:
-                    image_transfer.provide(
-                        self._docker, Remote.parse(url) if url else None, each.image, each.name, report
-                    )
+                    image_transfer.provide(self._docker, origin, each.image, each.name, report)
             except HaopError as error:
                 failures[each] = error.reason
         return failures
@@ -131,11 +131,10 @@ def findings(stale: list[SourceImage], paired: Pairing, *, copies_files: bool) -
     Without the file sync the operator provides the application, so the finding is only a note.
     """
     if stale and copies_files:
-        yield Finding(
-            code=STALE, severity=Severity.WARNING, message=stale_message(stale, paired), hint=stale_hint(stale, paired)
-        )
+        hint = f"the guard is fetching it; if that lasts: {stale_hint(stale, paired)}"
+        yield Finding(code=STALE, severity=Severity.WARNING, message=stale_message(stale, paired), hint=hint)
     elif stale:
-        yield advice(code=STALE, message=stale_message(stale, paired), hint=f"{stale_hint(stale, paired)} --files")
+        yield advice(code=STALE, message=stale_message(stale, paired), hint=f"{follow_command(paired)} --files")
 
 
 def stale_message(stale: Iterable[SourceImage], paired: Pairing) -> str:
@@ -145,7 +144,7 @@ def stale_message(stale: Iterable[SourceImage], paired: Pairing) -> str:
 
 def stale_hint(stale: Iterable[SourceImage], paired: Pairing) -> str:
     """Return the hint that says how the follower gets these images."""
-    renew = f"on the follower: {follow_command(paired)}"
+    renew = "on the follower: haop follow"
     for each in stale:
         if each.names_other_version:
             return (

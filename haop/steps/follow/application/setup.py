@@ -25,6 +25,7 @@ from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import image_transfer
 from haop.steps.follow.application import copied_folder, reporting
 from haop.steps.follow.application.copied_folder import CopiedFolder
+from haop.steps.follow.application.image_link import OtherMachine
 from haop.steps.follow.application.service_images import ServiceImages, stale_hint, stale_message
 from haop.steps.follow.offer import Offer
 from haop.steps.follow.remote import Remote
@@ -42,7 +43,7 @@ class SyncOptions:
     ask: Callable[[str], bool]  # if neither a flag nor an earlier choice decides
 
 
-def survey_to_sync(options: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
+def survey_to_sync(options: SyncOptions, offer: Offer, link: LinkSettings | None) -> Survey | None:
     """Return the source's description of its application's mounts and images; None if no files are to be synced.
 
     A new follower has the `link` of its source.
@@ -51,10 +52,10 @@ def survey_to_sync(options: SyncOptions, offer: Offer, link: LinkSettings | None
         Refused: the files are wanted, and the source does not know them.
     """
     found, is_wanted = offer.application, options.files
-    if is_wanted is None:
-        is_wanted = bool(link and link.files)
-        if is_new and found and not is_wanted:
-            is_wanted = options.ask("Keep a copy of the application's folder and volumes, too?")
+    if is_wanted is None and link and (link.files or link.declines_files):
+        is_wanted = link.files
+    elif is_wanted is None and found:
+        is_wanted = options.ask("Keep a copy of the application's folder and volumes, too?")
     if not is_wanted:
         if options.exclude:
             raise Refused("--exclude is for the copy of the application's files", hint="add --files, or omit it")
@@ -111,7 +112,6 @@ def plan_file_sync(
     spec: ClusterSpec,
     adoption: AdoptionRecord,
     *,
-    adds_mounts: bool,
     progress: Progress,
 ) -> SyncPlan:
     """Plan the file sync for the follower in `root`. Changes nothing.
@@ -138,7 +138,6 @@ def plan_file_sync(
         exclude=exclude,
         earlier=SYNCED_MOUNTS.read(records_of(root)) if adoption == AdoptionRecord.read(root) else None,
         shares_engine=helpers.is_running(docker, offer.container),
-        adds_mounts=adds_mounts,
     )
     for file in copied_folder.missing_files(override):
         if not sync_plan.brings(file):
@@ -175,7 +174,7 @@ def renew_images(project: Project, operator: Operator, sync_plan: SyncPlan | Non
         return
     reporting.fetch_source_report(project)
     present = ServiceImages(project, Docker())
-    for image, why in present.renew(present.stale(), paired.url, operator).items():
+    for image, why in present.renew(present.stale(), OtherMachine(project), operator).items():
         operator.warn(f"{stale_message([image], paired)}: {why}", stale_hint([image], paired))
     settled = {each.name for each in present.to_start()}
     if sync_plan and paired.url:
