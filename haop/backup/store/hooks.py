@@ -27,7 +27,7 @@ from haop.core.operations import desired_configuration, render
 from haop.core.operations.apply import save_edits
 from haop.core.operations.sidecar_restart import restart_sidecars
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, ENV, Edit, env_file, loading, toml_text
+from haop.core.project import ENV, Edit, env_file, loading
 from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.errors import DeadlineExceeded, Degraded, HaopError, Refused
 from haop.model.finding import Finding, Severity
