@@ -122,6 +122,9 @@ _WITH_HOST = "the host of the backups, else the first"
 DERIVED = {
     "backup.files": "`true` where it can work",
     "offsite.drill_every": '`"30d"`',
+    "cluster.environment": '`"test"`; for an adopted database `"production"`',
+    "guard.service": "`true` on Compose",
+    "endpoint.stop_with_stack": "`true` with `service` on one machine",
     "database.require_tls": "`false`; over several hosts `true`",
     "follow.files": "none; `haop follow` writes `true`",
     "nodes[].host": "required over several hosts",

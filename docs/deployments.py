@@ -104,9 +104,8 @@ def rows() -> Iterator[tuple[str, ...]]:
     by = {each: f"yes, by {each.failover_by}" for each in (PROCESSES, COMPOSE, HOSTS)}
     yield "Automatic failover when a node fails", "no", by[PROCESSES], by[COMPOSE], _LATER, by[HOSTS]
     yield "Survives the loss of a machine", "no", "no", "no", "yes, with `haop promote`", "yes, automatically"
-    install = "`haop guard install`"
-    on_compose = f"yes; a guard that is a process needs {install}"
-    yield "Starts after a reboot", "haop's services, as on Compose", f"with {install}", on_compose, "yes", "yes"
+    on_compose = "yes; a guard that is a process needs systemd or cron"
+    yield "Starts after a reboot", "haop's services, as on Compose", "with systemd or cron", on_compose, "yes", "yes"
     yield "TLS", _YOURS, "if the PostgreSQL build has it", "yes", "yes", "yes"
     yield "Switchover without loss", "no", "yes", "yes", "yes, between the machines", "yes"
     yield "Salvage of the failed primary's WAL", "no", "yes", "yes", "no", "no"

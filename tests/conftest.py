@@ -33,6 +33,7 @@ from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 # In the environment, so that parallel test workers have the same values.
 os.environ.pop("COLUMNS", None)  # haop's output has the same width wherever tests run
 os.environ["HAOP_SIZING"] = "off"  # and a new project the same settings
+os.environ["HAOP_GUARD_AT_BOOT"] = "off"  # No test may leave a unit or a line of the crontab on this machine.
 if "HAOP_TEST_STATE" not in os.environ:  # private folders must not pile up in the developer's home
     os.environ["XDG_STATE_HOME"] = os.environ["HAOP_TEST_STATE"] = tempfile.mkdtemp(prefix="haop-state-")
     atexit.register(shutil.rmtree, os.environ["XDG_STATE_HOME"], ignore_errors=True)

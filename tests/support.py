@@ -175,7 +175,7 @@ def make_project(
     text = re.sub(r"(?ms)^(# )?\[endpoint\].*?\n\n", endpoint_table(runtime) if endpoint else "", text)
     text = re.sub(r"^metrics = \d+", "# metrics = 0", text, flags=re.MULTILINE)  # two guards may have chosen one port
     if not (os.environ.get("HAOP_TEST_GUARD") != "process" if service is None else service):
-        text = text.replace("service = true ", "service = false")
+        text = text.replace("# service = true ", "service = false  ")
     if not salvage:
         text = text.replace("# salvage = true ", "salvage = false ")
     config.write_text(re.sub(r"^port = \d+ +# published.*", f"port = {first + nodes}", text, flags=re.MULTILINE))

@@ -56,6 +56,8 @@ def demo(
     from haop.cli.commands import cluster, logs, setup, status
     from haop.cli.drill import commands
     from haop.core.operations.init import runs_only_in_containers
+    from haop.core.project import load
+    from haop.guard import boot
 
     runtime = runtime or ("compose" if not web and runs_only_in_containers() else "local")
     start_step = partial(_start_step, ctx)
@@ -67,10 +69,11 @@ def demo(
         name = f"shop-demo-{os.getpid()}" if DEPLOYMENTS[runtime].in_containers else "shop"
         with (step := start_step(f"init {name} --runtime {runtime} --durability sync")):
             setup.init(step, Path(), name=name, runtime=runtime, durability="sync", database="shop")
+        boot.decline(load(folder))
         cleanup = [f"haop -C {shlex.quote(str(folder))} down --volumes"]
         try:
             with (step := start_step("up")):
-                cluster.up(step, yes=True)  # a temporary cluster gets no offer to start at boot
+                cluster.up(step, yes=True)
             with (step := start_step("status")):
                 status.status(step)
             with _application(ctx, cleanup.insert, keep=keep) if web else nullcontext():

@@ -22,10 +22,12 @@ if TYPE_CHECKING:
     from haop.drills.report import Report
 
 
-def prepare(cluster: Cluster, operator: Operator, *, allow_production: bool) -> None:
+def prepare(cluster: Cluster, wanted: Plan, operator: Operator, *, allow_production: bool) -> None:
     """Require valid objectives and the permission to drill; repair what an earlier drill has left."""
     require_known(cluster.project.spec.objectives)
-    preflight.require_permission(cluster, given=allow_production)
+    has_script = bool(wanted.options and wanted.options.load.script)
+    if has_script or not all(drill.spares_clients for drill in wanted.drills):
+        preflight.require_permission(cluster, given=allow_production)
     heal.repair_first(cluster, operator)
 
 

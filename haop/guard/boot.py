@@ -1,20 +1,24 @@
 """What starts the guard at boot: Docker if it is a service; else systemd, or else cron."""
 
-from contextlib import suppress
+import logging
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from haop.core.project import CONFIG, Project
+from haop.core.project import CONFIG, Project, guard_hold
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import cron, own_copy, process, systemd
-from haop.guard.records import INSTALL_OFFERED
+from haop.guard.records import BOOT_DECLINED
 from haop.system import privileges
 from haop.system.programs import run
 from haop.system.progress import Progress
 
+_LOG = logging.getLogger(__name__)
+
 type Starter = Literal["docker", "systemd", "cron"]
 
+AT_BOOT = "HAOP_GUARD_AT_BOOT"  # With "off", no command installs anything by itself, as in a test suite.
 LINGER = "sudo loginctl enable-linger $USER"
 _REINSTALL = "haop guard uninstall && haop guard install"
 _CRON_ENTRY = "an @reboot line in the crontab"
@@ -55,8 +59,8 @@ def obstacle(project: Project) -> tuple[str, str] | None:
     if project.spec.guard_is_service:
         return None
     if not (found := _installed(project)):
-        service = f"set service = true under [guard] in {CONFIG}, then: haop up"
         can_be_service = project.spec.deployment.in_containers and not project.placement.no_service
+        service = f"remove any service = false under [guard] in {CONFIG}, then: haop up"
         return "nothing starts the guard", service if can_be_service else "haop guard install"
     if found == "cron" and not cron.is_running():
         return "cron is not running", "enable the service cron or crond"
@@ -78,14 +82,46 @@ def _can_import(python: str, module: str) -> bool:
     return True
 
 
-def retire(project: Project, progress: Progress) -> None:
-    """Remove the unit or the crontab line of a guard that has become a service. One that stays starts no guard."""
-    if _installed(project):
-        with progress.step("remove what started the former guard at boot") as report:
-            try:
-                uninstall(project)
-            except HaopError as error:
-                report(f"{error.message}: {error.hint}")
+def provide(project: Project, progress: Progress) -> None:
+    """Let a guard that is a process start at boot, if the machine has a way and the owner has not declined.
+
+    A failure is a warning, and may leave the guard stopped.
+    """
+    if os.environ.get(AT_BOOT) == "off" or _installed(project) or BOOT_DECLINED.exists(project):
+        return
+    if not (systemd.is_running() or (cron.is_available() and cron.is_running())):
+        return
+    try:
+        with progress.step("let the guard start at boot") as report, guard_hold.hold(project):
+            report(install(project, only_lasting=True).what)
+    except (HaopError, OSError) as error:
+        hint = error.hint if isinstance(error, HaopError) else None
+        _LOG.warning("the guard will not start at boot: %s; %s", error, hint or "then: haop guard install")
+
+
+def retire(project: Project, progress: Progress, *, keeps_edits: bool = False) -> None:
+    """Remove the guard's unit or crontab line, until `provide` is called again. A failure is a warning.
+
+    One that stays does no harm: it starts no second guard, and that of a cluster which is down is paused.
+    """
+    if not (found := _installed(project)):
+        return
+    try:
+        if keeps_edits and (cron if found == "cron" else systemd).is_edited(project):
+            _LOG.warning("%s still starts a paused guard at boot: haop keeps an entry that you have edited", found)
+            return
+        with progress.step("remove what starts the guard at boot"):
+            BOOT_DECLINED.remove(project)
+            uninstall(project)
+    except (HaopError, OSError) as error:
+        hint = error.hint if isinstance(error, HaopError) else None
+        _LOG.warning("%s keeps the guard's entry: %s; %s", found, error, hint or "then: haop guard uninstall")
+
+
+def decline(project: Project) -> None:
+    """Record that `provide` must install nothing for this project. Root becomes the project's owner."""
+    _become_owner(project)
+    BOOT_DECLINED.write(project, "only haop guard install lets the guard start at boot\n")
 
 
 def install(project: Project, *, only_lasting: bool = False) -> Installed:
@@ -93,14 +129,15 @@ def install(project: Project, *, only_lasting: bool = False) -> Installed:
 
     Args:
         project: the project.
-        only_lasting: refuse a user unit that would end at the logout; a guard in the background does not.
+        only_lasting: refuse a user unit that would end at the logout, and a cron that does not run.
 
     Raises:
         Refused: nothing on this machine can start it, or a file of an earlier installation was edited.
         HaopError: systemd or cron refuses, or the guard did not start.
     """
     process.require_guard(project)
-    if systemd.is_running() and not cron.is_installed(project):
+    prefers_cron = cron.is_installed(project) or (systemd.is_name_taken(project) and cron.is_available())
+    if systemd.is_running() and not prefers_cron:
         unit = systemd.path(project)
         if (enabled := systemd.enabled_unit(project)) and enabled != unit:
             raise Refused(f"root has already installed {enabled}", hint="to update it: sudo haop guard install")
@@ -116,11 +153,13 @@ def install(project: Project, *, only_lasting: bool = False) -> Installed:
             "systemd is not running, and cron is not installed",
             hint="install cron, then repeat the command; or let your service manager run: haop guard run",
         )
+    stopped = ("cron is not running, so it may not start at boot either", "enable the service cron or crond")
+    if only_lasting and not cron.is_running():
+        raise Refused("cron is not running", hint=f"{stopped[1]}, then: haop guard install")
     _become_owner(project)
     cron.install(project)
     if project.spec.guard.enabled:
         process.ensure(project)
-    stopped = ("cron is not running, so it may not start at boot either", "enable the service cron or crond")
     return Installed(_CRON_ENTRY, None if cron.is_running() else stopped)
 
 
@@ -130,24 +169,13 @@ def uninstall(project: Project) -> str | None:
     Raises:
         HaopError: see `systemd.uninstall` and `cron.uninstall`.
     """
-    if unit := systemd.uninstall(project):
+    if not systemd.is_name_taken(project) and (unit := systemd.uninstall(project)):
         return str(unit)
     _become_owner(project)
-    if systemd.path(project).exists():  # the owner's user unit, although the command began as root
+    # That is the owner's user unit, although the command began as root.
+    if systemd.path(project).exists() and not systemd.is_name_taken(project):
         return str(systemd.uninstall(project))
     return _CRON_ENTRY if cron.uninstall(project) else None
-
-
-def should_offer(project: Project) -> bool:
-    """Return whether `haop up` offers to start the guard at boot: once for each project, if the machine has a way."""
-    if project.spec.guard_is_service or _installed(project) or INSTALL_OFFERED.exists(project):
-        return False
-    return systemd.is_running() or cron.is_available()
-
-
-def remember_answer(project: Project) -> None:
-    with suppress(OSError):  # then the next `haop up` asks again
-        INSTALL_OFFERED.write(project, "haop up has offered haop guard install\n")
 
 
 def _become_owner(project: Project) -> None:

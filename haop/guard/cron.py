@@ -87,6 +87,12 @@ def uninstall(project: Project) -> bool:
     return others != lines
 
 
+def is_edited(project: Project) -> bool:
+    """Return whether the owner has changed the line or the script. Raises `CommandFailed`."""
+    lines = [line for line in (_read() if is_available() else []) if _is_ours(project, line)]
+    return private_file.is_edited(BOOT_SCRIPT.path(project)) or any(line != _line(project) for line in lines)
+
+
 def verify(project: Project) -> None:
     """Remove the record if the crontab no longer starts the guard, as after `crontab -r` or on another machine."""
     if not is_installed(project):

@@ -54,7 +54,7 @@ class GuardFeature(Feature):
             service.replace_outdated(cluster, NO_PROGRESS)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says.
+        """End the pause that `haop down` has set, and start or stop the guard as `haop.toml` says, also at boot.
 
         Raises:
             NotPlaced: the guard does not start as a service.
@@ -68,6 +68,7 @@ class GuardFeature(Feature):
         if project.spec.guard_is_service:
             own_container.note_in_effect(project, applied.version(project))
         guard = process.running_guard(project)
+        is_process = cluster.guarded and not project.spec.guard_is_service
         is_working = guard is not None and process.works(project, guard)
         if cluster.guarded != is_working or not process.is_current(project, guard):
             with progress.step("start the guard" if cluster.guarded else "stop the guard"), guard_hold.hold(project):
@@ -75,8 +76,15 @@ class GuardFeature(Feature):
             # It may have set synchronous standbys by the former haop.toml.
             if guard and not project.spec.follows and isinstance(cluster.engine, Replicating):
                 cluster.engine.await_streaming(frozenset(), _SYNC_SECONDS)
-        if project.spec.guard_is_service:
+        if is_process:
+            boot.provide(project, progress)
+            if not process.running_guard(project):  # It was stopped for a unit that has failed.
+                process.ensure(project)
+        else:
             boot.retire(project, progress)
+
+    def before_down(self, cluster: Cluster, progress: Progress, *, volumes: bool) -> None:
+        boot.retire(cluster.project, progress, keeps_edits=not volumes)
 
     def warnings(self, cluster: Cluster) -> Iterator[Finding]:
         return _not_a_service(cluster)

@@ -13,13 +13,23 @@ def write(file: Path, lines: str) -> bool:
     Raises:
         Refused: it was edited.
     """
-    before = (
-        file.read_text(encoding="utf-8", errors="replace") if file.exists() and not state_file.is_blank(file) else None
-    )
-    if before is not None and before != _with_checksum(before.partition("\n")[2]):
+    before = _read(file)
+    if is_edited(file):
         raise Refused(f"{file} was edited by hand", hint="export its variables and remove it, then repeat the command")
     state_file.replace(file, wanted := _with_checksum(lines), mode=0o600)
     return wanted != before
+
+
+def is_edited(file: Path) -> bool:
+    """Return whether the file exists, and is not as `write` has left it."""
+    text = _read(file)
+    return text is not None and text != _with_checksum(text.partition("\n")[2])
+
+
+def _read(file: Path) -> str | None:
+    if not file.exists() or state_file.is_blank(file):
+        return None
+    return file.read_text(encoding="utf-8", errors="replace")
 
 
 def _with_checksum(lines: str) -> str:

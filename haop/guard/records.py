@@ -4,8 +4,9 @@ from typing import Any
 
 from haop.core.state.record import Deleted, Entry, Record
 
-INSTALL_OFFERED = Record(
-    "guard/offered", str, about="A marker that `haop up` has offered `haop guard install`.", deleted=Deleted.BY_USER
+# Earlier releases have written it after any answer to their question, so it counts only while nothing is installed.
+BOOT_DECLINED = Record(
+    "guard/offered", str, about="A marker that `haop up` must not let the guard start at boot.", deleted=Deleted.BY_USER
 )
 CRON_FOLDER = Record("guard/cron", bytes, about="The project folder for which the crontab starts the guard.")
 BOOT_SCRIPT = Entry("guard/boot.sh", about="The script with which cron starts the guard at boot.", secret=True)

@@ -11,6 +11,7 @@ import shlex
 import shutil
 import sys
 from contextlib import nullcontext, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from haop.core.project import CONFIG, Project
@@ -27,6 +28,7 @@ from haop.system.waiting import wait_until
 _PUBLIC = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "HAOP_PG_BINDIR")
 # Root's values are useless to the unit's user, and some are valid only during root's login session.
 _LOGIN_VARIABLES = ("HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR", "TMPDIR", "SSH_AUTH_SOCK")
+_MARK = "Written by haop guard install for "
 _MANAGER = Path("/run/systemd/system")  # exists if systemd is running (sd_booted(3))
 _SYSTEM_UNITS, _USER_UNITS = Path("/etc/systemd/system"), Path("~/.config/systemd/user")
 _SYSTEM_TARGET, _USER_TARGET = "multi-user.target", "default.target"
@@ -100,6 +102,18 @@ def is_disabled(unit: str) -> bool:
     return False
 
 
+def is_name_taken(project: Project) -> bool:
+    """Return whether the unit of this name belongs to another cluster. Only clusters of processes can share a name."""
+    folder = None if project.spec.deployment.in_containers else _other_folder(project)
+    return folder is not None and os.path.exists(folder / CONFIG)  # noqa: PTH110 - it never raises
+
+
+def is_edited(project: Project) -> bool:
+    """Return whether the owner has changed this user's unit or its environment file."""
+    unit = path(project)
+    return unit.exists() and (not _is_as_written(project, unit) or private_file.is_edited(_environment_file(project)))
+
+
 def outlive_logout() -> bool:
     """Let this user's units start at boot and run after a logout, if the user may. Returns whether they do.
 
@@ -122,13 +136,13 @@ def install(project: Project) -> GuardProcess:
         HaopError: systemd rejects the unit, or the guard did not start; then the unit is removed again.
     """
     unit, wanted = path(project), text(project)
-    before = unit.read_text(encoding="utf-8") if unit.exists() and not state_file.is_blank(unit) else None
-    if before not in {None, wanted, *layouts.earlier_units(wanted)}:
+    is_new = not unit.exists() or state_file.is_blank(unit)
+    if not (is_new or _is_as_written(project, unit)):
         raise Refused(
             f"{unit} already exists, with other content than haop would write",
             hint="check it, then remove it: haop guard uninstall",
         )
-    changed = _write_environment(project)
+    changed = _write_environment(project) or _other_folder(project) is not None
     state_file.replace(unit, wanted, mode=0o644)  # the project's owner reads it in `haop status`
     try:
         _systemctl("daemon-reload")
@@ -148,7 +162,7 @@ def install(project: Project) -> GuardProcess:
             hint=f"systemctl {'' if _is_system_unit() else '--user '}status {unit.name}",
         )
     except HaopError:
-        if before is None:
+        if is_new:
             uninstall(project)
         raise
 
@@ -174,6 +188,23 @@ def uninstall(project: Project) -> Path | None:
     with suppress(CommandFailed):
         _systemctl("daemon-reload")
     return unit
+
+
+def _other_folder(project: Project) -> Path | None:
+    """Return the other project folder for which haop has written the unit of this name, or None."""
+    with suppress(OSError, RuntimeError):  # There is no such unit, or no home folder.
+        first_line = path(project).read_text(encoding="utf-8", errors="replace").partition("\n")[0]
+        if (folder := first_line.partition(_MARK)[2]) and Path(folder) != project.root:
+            return Path(folder)
+    return None
+
+
+def _is_as_written(project: Project, unit: Path) -> bool:
+    """Return whether a unit is as haop would write it: for this folder, or for a former one of the cluster."""
+    if is_name_taken(project):
+        return False
+    wanted = text(replace(project, root=_other_folder(project) or project.root))
+    return unit.read_text(encoding="utf-8", errors="replace") in {wanted, *layouts.earlier_units(wanted)}
 
 
 def _boot_link(unit: Path) -> Path:
@@ -247,7 +278,7 @@ def _is_written_for(project: Project, unit: Path) -> bool:
 
 
 def _mark(project: Project) -> str:
-    return f"Written by haop guard install for {project.root}"
+    return f"{_MARK}{project.root}"
 
 
 def _active(unit: Path) -> bool:

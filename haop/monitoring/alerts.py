@@ -127,7 +127,7 @@ ALERTS = (
     OTHER_DATA,
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
-    # The delay lets an operator answer the question of `haop up`, or run `haop guard install`.
+    # The delay lets an operator mend what has kept `haop up` from installing the guard.
     Alert("HaopGuardNotInstalled", "warning", 15 * _MINUTE, "The guard will not survive a reboot", is_notice=True),
     FAILOVER,
     HOST_SILENT,

@@ -115,8 +115,7 @@ def test_store_goes_from_protect_to_adopt_and_back(runtime, monkeypatch):
         assert load(shop.project).secrets().values["OFFSITE_PASSWORD"] == password
         edit_env(shop.project, password=password)
         assert shop.haop("adopt", "db", "--offsite", URL, "--json")["offsite"] == expected
-        assert file.name in shop.haop("adopt", "--undo", "--yes")
-        shop.haop("protect", "db", "--yes")
+        shop.haop("adopt", "--undo", "--yes")
         file.unlink()  # as after haop join
         assert f"{file}, which opens" in shop.haop("protect", "--undo", "--yes")
         assert file.read_text() == kept

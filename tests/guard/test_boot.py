@@ -1,29 +1,16 @@
-"""After a reboot, without systemd: the offer of `haop up`, cron, and the nodes after a logout."""
+"""After a reboot, without systemd: what `haop up` installs, cron, and the nodes after a logout."""
 
 import json
-import os
-import pty
 import subprocess
-import sys
-from contextlib import suppress
 from pathlib import Path
 
 import psutil
 import pytest
 
-from haop.core.project import guard_hold
-from haop.guard import process, systemd
+from haop.guard import cron, process, systemd
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.crontab import fake_crontab
-
-QUESTION = "Start the guard at boot?"
-# haop, on a machine without systemd.
-HAOP = (
-    sys.executable,
-    "-c",
-    "import runpy, haop.guard.systemd as s; s.is_running = bool; runpy.run_module('haop', run_name='__main__')",
-)
 
 
 @pytest.fixture(scope="module")
@@ -45,53 +32,62 @@ def crontab(shop, tmp_path, monkeypatch):
     return fake_crontab(tmp_path)
 
 
-def up_on_a_terminal(shop, *options, answer=b"y\n", meanwhile=lambda: None):
-    """Run `haop up`, answer its question if it asks, and return its output."""
-    ours, theirs = pty.openpty()
-    printed, answered = b"", False
-    with subprocess.Popen(
-        (*HAOP, "up", *options), cwd=shop.project.root, stdin=theirs, stdout=theirs, stderr=theirs
-    ) as up:
-        os.close(theirs)
-        try:
-            with suppress(OSError):  # the terminal closes when haop exits
-                while piece := os.read(ours, 4096):
-                    printed += piece
-                    if QUESTION.encode() in printed and not answered:
-                        meanwhile()
-                        answered = os.write(ours, answer)
-        finally:
-            os.close(ours)
-    assert up.returncode == 0, printed.decode()
-    return printed.decode()
-
-
 def is_reported(shop, haop):
     done = haop("-C", str(shop.project.root), "status", "--json", "--strict")
     assert done.code == 0, done
     return ("guard-not-installed", "info") in {(f["code"], f["severity"]) for f in json.loads(done.out)["findings"]}
 
 
-def test_up_installs_only_after_a_yes_on_a_terminal(shop, crontab, haop):
-    assert QUESTION not in up_on_a_terminal(shop, "--yes")
-    assert QUESTION not in up_on_a_terminal(shop, "--json")
-    assert QUESTION not in haop("-C", str(shop.project.root), "up", answer="y\n").err
-    assert QUESTION in up_on_a_terminal(shop, answer=b"\x04")
-    assert not crontab.exists()
-    assert is_reported(shop, haop)
+@pytest.fixture
+def as_shipped(monkeypatch):
+    """haop installs the guard by itself, and finds a cron that runs."""
+    monkeypatch.delenv("HAOP_GUARD_AT_BOOT")
+    monkeypatch.setattr(cron, "is_running", lambda: True)
 
-    idle = []
-    printed = up_on_a_terminal(shop, meanwhile=lambda: idle.append(guard_hold.idle_reason(shop.project)))
-    assert idle == [None], "the guard works while the question is open"
-    assert "installed an @reboot line" in printed
+
+def test_up_adds_the_line_and_down_removes_it(shop, crontab, as_shipped, haop):
+    def lines_after(*command):
+        assert (done := haop("-C", str(shop.project.root), *command)).code == 0, done
+        return [line.partition(" ")[0] for line in crontab.read_text().splitlines()]
+
+    crontab.write_text("MAILTO=me\n")
+    for _ in range(2):
+        assert lines_after("up", "--yes", "--json") == ["MAILTO=me", "@reboot"]
     (calls := crontab.with_name("calls")).unlink()
     assert not is_reported(shop, haop)
     assert not calls.exists(), "haop status starts no program for it"
 
+    (shop.project.dot_haop / "guard/offered").touch()  # 0.6.0 has also written it after a yes.
+    assert lines_after("down") == ["MAILTO=me"]
+    assert lines_after("up") == ["MAILTO=me", "@reboot"]
 
-def test_up_succeeds_although_crontab_refuses(shop, crontab, haop):
+    crontab.write_text(edited := crontab.read_text().replace("@reboot ", "@reboot sleep 9; "))
+    lines_after("down")
+    lines_after("up")
+    assert crontab.read_text() == edited
+
+    assert lines_after("guard", "uninstall") == lines_after("up") == ["MAILTO=me"]
+    assert is_reported(shop, haop)
+
+
+def test_nothing_is_installed_in_a_test_or_without_a_cron_that_runs(shop, crontab, haop, monkeypatch):
+    monkeypatch.setattr(cron, "is_running", lambda: True)
+    assert haop("-C", str(shop.project.root), "up").code == 0
+    monkeypatch.delenv("HAOP_GUARD_AT_BOOT")
+    monkeypatch.setattr(cron, "is_running", lambda: False)
+    assert haop("-C", str(shop.project.root), "up").code == 0
+    assert not crontab.exists()
+
+
+def test_demo_installs_nothing(crontab, as_shipped, haop, default_ports):
+    assert "haop drill failover" in (done := haop("demo", "--runtime", "local")).out, done
+    assert not crontab.exists()
+
+
+def test_up_succeeds_although_crontab_refuses(shop, crontab, as_shipped, haop, caplog):
     crontab.with_name("denied").touch()
-    assert "the guard will not start at boot: crontab failed" in up_on_a_terminal(shop)
+    assert haop("-C", str(shop.project.root), "up").code == 0
+    assert "the guard will not start at boot: crontab failed" in caplog.text
     assert process.running_guard(shop.project)
     assert is_reported(shop, haop)
 

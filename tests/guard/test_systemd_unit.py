@@ -11,6 +11,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import get_args
 
@@ -203,6 +204,32 @@ def test_systemd_unit_is_removed_if_enable_fails(shop: Cluster, systemd: Path) -
         unit.install(shop.project)
     assert not unit.path(shop.project).exists()
     process.ensure(shop.project)
+
+
+def test_up_installs_the_unit_and_down_removes_it(shop, systemd, haop, monkeypatch):
+    monkeypatch.delenv("HAOP_GUARD_AT_BOOT")
+    root, path = str(shop.project.root), unit.path(shop.project)
+    path.write_text(unit.text(replace(shop.project, root=shop.project.root.with_name("its former name"))))
+    assert (done := haop("-C", root, "up", "--yes")).code == 0, done
+    assert (boot.starter(shop.project), path.read_text()) == ("systemd", unit.text(shop.project))
+    assert process.running_guard(shop.project).pid == int((systemd / "pid").read_text())
+
+    assert (done := haop("-C", root, "down")).code == 0, done
+    assert [*systemd.rglob("haop-guard-*")] == []
+
+    (systemd / "broken").touch()
+    assert (done := haop("-C", root, "up")).code == 0, done
+    assert (bool(process.running_guard(shop.project)), path.exists()) == (True, False)
+
+
+def test_second_cluster_of_the_same_name_gets_cron(shop, systemd, tmp_path):
+    crontab, path = fake_crontab(systemd / "bin"), unit.path(shop.project)
+    (tmp_path / "haop.toml").touch()
+    path.write_text(of_the_first := unit.text(replace(shop.project, root=tmp_path)))
+    boot.install(shop.project)
+    assert "@reboot" in crontab.read_text()
+    boot.uninstall(shop.project)
+    assert (crontab.read_text(), path.read_text()) == ("", of_the_first)
 
 
 def test_status_follows_the_unit(shop, systemd, as_user):

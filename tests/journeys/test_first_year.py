@@ -110,8 +110,11 @@ def dump_schema(journey):
 
 def undo(journey):
     machine = journey.machine
-    with journey.step("undo", then=WITHOUT_HAOP):
+    with journey.step("undo", then=PROTECTED):
         machine.run("haop adopt --undo --yes")
+    with journey.step("end of the protection", then=WITHOUT_HAOP):
+        machine.run("haop protect --undo --yes")
+        machine.run(f"rm {journey.cluster}/haop.toml")  # It stays, with the former cluster's settings.
     assert machine.containers() == [f"{machine.folder.name}-{service}-1" for service in ("app", "db")]
     assert machine.processes() == []
     # A slot that nobody reads would fill the disk.

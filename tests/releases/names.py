@@ -170,7 +170,7 @@ def variables() -> Iterator[str]:
     """Keys of .env, variables that haop reads or gives to an application, and the settings of the Django kit."""
     for template in (ROOT / "templates").rglob("*env.j2"):
         yield from re.findall(r"(?m)^([A-Z_]+)=", template.read_text())
-    public = r"(DATABASE|REDIS|OFFSITE|NOTIFY|HEARTBEAT)_[A-Z_]+|HAOP_PG_BINDIR|HAOP_SIZING"
+    public = r"(DATABASE|REDIS|OFFSITE|NOTIFY|HEARTBEAT)_[A-Z_]+|HAOP_PG_BINDIR|HAOP_SIZING|HAOP_GUARD_AT_BOOT"
     for pattern, sources in ((public, SOURCES), ("HAOP_[A-Z_]+", KIT)):
         yield from (node.value for node in nodes(ast.Constant, sources) if re.fullmatch(pattern, str(node.value)))
 

@@ -93,9 +93,7 @@ def assert_guard_survives_a_restart(project: Path) -> None:
 
 
 def move_to_applied_copy(project: Path) -> None:
-    """One `haop up` does it, with one switchover; with one more key the guard becomes a service, too."""
-    config = project / "haop.toml"
-    config.write_text(re.sub(r"(?m)^\[guard\].*", "[guard]\nservice = true", config.read_text()))
+    """One `haop up` does it, with one switchover; the guard becomes a service, too."""
     cluster = Cluster.of(load(project))
     before, former = cluster.engine.observe().primary.server.timeline, process.running_guard(cluster.project)
     healthy_primary(project, "up", "--yes")

@@ -139,7 +139,7 @@ def alerting_project(version, runtime):
     with Receiver(address).running() as receiver, project_of(version, runtime) as project:
         config = project / "haop.toml"
         text = re.sub(r"(?m)^fsync = .*\n", "", config.read_text())  # it would raise an alert
-        config.write_text(text.replace("service = true", "service = false"))
+        config.write_text(re.sub(r"(# )?service = true", "service = false", text))
         append(config, "[notify]")
         append(project / ".env", f"NOTIFY_URLS={receiver.url}")
         start(version, project)

@@ -96,9 +96,8 @@ def test_guard_under_systemd(owner):
     unit = f"haop-guard-{CLUSTER}"
     owner.server.run("loginctl", "enable-linger", "ops")
     with no_failover(owner):
-        owner.edit(CONFIG, "^service = true", "service = false")
+        owner.edit(CONFIG, "^# service = true", "service = false")
         owner.run("haop up")
-        owner.run("haop guard install")
         owner.cut_power()
     owner.run(f"systemctl --user is-active {unit}")
     with undisturbed(owner):

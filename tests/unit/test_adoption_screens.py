@@ -1,5 +1,6 @@
 """The plan of an adoption fits a terminal of 80 by 24, and its notes and last lines are true."""
 
+import tomllib
 from dataclasses import replace
 from math import ceil
 from types import SimpleNamespace
@@ -129,7 +130,7 @@ def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
     for word in ("backups", "alerts"):
         assert (word in covered, word in open_risks) == (is_on, not is_on)
     assert ("haop notify test" in covered) == is_on
-    assert open_risks.endswith(": haop drill failover")
+    assert open_risks.endswith(": haop drill failover --allow-production")
     degraded = replace(healthy, findings=(Finding(code="unreachable", severity=Severity.WARNING, message="db2"),))
     assert [*summary.lines(spec, degraded, "haop")][1:] == ["next: haop status"]
     unheard = replace(healthy, findings=(Finding(code="nobody-told", severity=Severity.INFO, message="no Apprise"),))
@@ -153,8 +154,14 @@ def test_notes_and_errors_of_a_container_name_its_folder(haop, planning, monkeyp
     assert f"see: haop -C {NAME} status; to go back: haop -C {NAME} adopt --undo" in done.err
 
 
-@pytest.mark.parametrize("is_possible", [False, True])
-def test_hot_copy_names_only_an_option_that_is_accepted(is_possible):
-    choices = Choices(name=NAME, ports=(15433, 15434), in_place=True, can_stop_with_stack=is_possible)
-    remarks = build_plan(OLD, SERVER, choices, SERVER.databases[1], {"shop": "secret"}).remarks
-    assert ["--stop-with-stack" in each.hint for each in remarks if each.code == "hot-copy"] == [is_possible]
+@pytest.mark.parametrize("stops", [False, True])
+def test_only_a_no_to_the_stop_with_the_stack_is_written_down(folder, stops):
+    choices = Choices(name=NAME, ports=(15433, 15434), in_place=True, stop_with_stack=stops)
+    planned = build_plan(OLD, SERVER, choices, SERVER.databases[1], {"shop": "secret"})
+    project = write_project(folder / NAME, plan.project_files(planned))
+    written = tomllib.loads(project.config)
+    assert written["endpoint"].get("stop_with_stack") is (None if stops else False)
+    assert ("service" in written["guard"], "environment" in written["cluster"]) == (False, False)
+    spec = project.spec
+    assert (spec.application.stops_nodes, spec.guard_is_service, spec.environment) == (stops, True, "production")
+    assert ("hot-copy" in [remark.code for remark in planned.remarks]) != stops

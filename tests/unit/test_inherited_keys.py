@@ -83,7 +83,7 @@ KEYS = [
     ("guard.rebuild", True, NEITHER, LOCAL),
     ("guard.salvage", False, NEITHER, LOCAL),
     ("guard.skip_ids", False, NEITHER, LOCAL),
-    ("guard.service", True, ("copy",), COMPOSE),
+    ("guard.service", True, NEITHER, COMPOSE),
     ("guard.stopped_after", "9s", NEITHER, LOCAL),
     ("local.bindir", "/opt/postgres", NEITHER, COMPOSE),
     ("local.log_files", 9, NEITHER, LOCAL),

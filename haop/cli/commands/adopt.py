@@ -1,17 +1,15 @@
 """adopt: turn a running PostgreSQL container into a cluster."""
 
 import os
-import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli.commands import protection_options
+from haop.cli.commands.adopt_undo import undo_adoption
 from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, NoBackupOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.help import Task, listed
@@ -19,7 +17,7 @@ from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
 from haop.cli.policy import Policy, When
-from haop.errors import Degraded, HaopError, Refused
+from haop.errors import Degraded, Refused
 from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
@@ -79,7 +77,7 @@ def adopt(
     exclude: ExcludeOption = None,
     stop_with_stack: Annotated[
         bool | None,
-        typer.Option(help="Stop and start the nodes with the service; a terminal asks, with --yes the default is no."),
+        typer.Option(help="Stop and start the nodes with the service; default: yes, where that can work."),
     ] = None,
     use_files: Annotated[
         bool, typer.Option("--use-files", help="Go on from files that you put into the volume.")
@@ -111,7 +109,7 @@ def adopt(
 
     PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
     says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
-    writes since. From 15 on, --undo keeps all data.
+    writes since. From 15 on, --undo keeps all data, and the backups and alerts go on as after haop protect.
 
     \b
     Examples:
@@ -122,7 +120,7 @@ def adopt(
       haop adopt db --nodes 3
       haop adopt db --postgres 17
       haop adopt shop-db-1 ha --yes --json
-      haop adopt db --yes --stop-with-stack
+      haop adopt db --yes --no-stop-with-stack
       haop adopt --use-files
       haop adopt --undo
     """
@@ -137,7 +135,7 @@ def adopt(
         )
         _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
-            _undo(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+            undo_adoption(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
         else:
             _replace_data(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
@@ -176,7 +174,6 @@ def adopt(
         image=image,
         passwords=passwords,
         stop_with_stack=stop_with_stack,
-        ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
     root, plan = _plan(ctx, container, base, directory, options, late)
     is_done = request.is_complete(plan)
@@ -368,56 +365,6 @@ def _require_project(ctx: typer.Context, prefix: str) -> None:
     except Refused as error:
         hint = Hint("if haop's folder was lost, as by git clean, first restore it: haop adopt SERVICE", "adopt")
         raise Refused(f"{prefix}no adopted cluster in {folder(ctx).resolve()}", hint=hint) from error
-
-
-def _ask_to_stop_with_stack() -> bool:
-    question = "Shall the database stop and start with your stack, as before?"
-    return sys.stdin.isatty() and sys.stderr.isatty() and typer.confirm(question, default=True, err=True)
-
-
-def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop.cli.output import adopt as results
-    from haop.core.operations import switchover
-    from haop.restore import isolation
-    from haop.steps.adoption import request, undo
-    from haop.steps.drift import alter_system, comparison
-    from haop.steps.protect import ladder
-
-    cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
-    isolation.require_none(cluster, "adopt --undo")
-    root, name = cluster.project.root, cluster.project.spec.name
-    haop = request.command_prefix(root)
-    with request.folder_in_hints(haop):
-        record = undo.plan(cluster, terminal)
-    if container:
-        record.require_named(container)
-    lost, kept = undo.lost_writes(cluster, record), undo.kept_data(cluster, record)
-    show(results.undo_plan(cluster.project, record, lost), as_json)
-    if record.moved and not (record.released or lost):
-        for finding in switchover.losses(cluster, "db1"):
-            message = f"the undo switches over to db1; {finding.message}"
-            terminal.warn(message, finding.hint and with_folder(finding.hint, haop))
-    if not dry_run:
-        losing = ", and lose these writes" if lost else ""
-        terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
-        definitions: Mapping[str, comparison.Definition] = {}
-        with suppress(HaopError):  # an interrupted undo may have removed the nodes
-            definitions = alter_system.definitions(cluster, cluster.engine.observe())
-        with request.folder_in_hints(haop):
-            server = undo.execute(cluster, record, terminal, lost)
-        if settings := comparison.settings_left_behind(cluster.project.spec, server, definitions):
-            message = f"{record.container} runs without these settings of haop.toml: {', '.join(settings)}"
-            terminal.warn(message, "to keep a setting, write it into the container's command as -c NAME=VALUE")
-        if record.was_protected:
-            ladder.remove_additions(cluster, record)
-        root = undo.set_folder_aside(cluster.project)
-        terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
-    files = undo.password_files(root, cluster.project.spec)
-    protect = None
-    if "backup" in cluster.project.spec.sidecars and not record.returns_old_data:
-        where = "" if Path.cwd() == root.parent else f" -C {quote(str(root.parent))}"
-        protect = f"haop{where} protect {record.override.service if record.override else record.container}"
-    show(results.undone(root, record, lost, kept, files, done=not dry_run, protect=protect), as_json)
 
 
 def _replace_data(

@@ -79,8 +79,7 @@ def up(
     first. At the end, every standby has replayed a token written on the primary. If haop up is killed, run it again to
     finish.
 
-    On a terminal it offers, once, to start the guard at boot (haop guard install). With --yes it neither asks nor
-    installs.
+    If the guard is a process, it lets systemd or cron start the guard at boot; haop guard uninstall declines that.
 
     \b
     Exit codes: 0 healthy, 1 failed partway, 2 refused, 3 degraded, 4 no primary or two primaries.
@@ -94,7 +93,6 @@ def up(
       haop up --prune         after removing a node or a host from haop.toml
     """
     defer_collection()
-    from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
     from haop.core.operations import heal
@@ -129,11 +127,7 @@ def up(
         assessment = new_defaults.with_first_snapshot(cluster, files, assessment)
     else:
         cluster, assessment = start_cluster(cluster)
-    try:
-        show(results.started(cluster, assessment), as_json)
-    finally:  # also if the cluster is degraded
-        if assessment.status.primary and not (yes or as_json):
-            offer_install(ctx)
+    show(results.started(cluster, assessment), as_json)
 
 
 def _start(

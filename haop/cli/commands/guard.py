@@ -1,7 +1,6 @@
 """guard: automatic failover on one machine."""
 
-import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,11 +11,6 @@ from haop.cli.opening import enter_project, load_project, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import Result, show, verbatim
 from haop.cli.policy import Policy, When
-from haop.errors import HaopError
-
-if TYPE_CHECKING:
-    from haop.guard.boot import Installed
-
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -163,6 +157,8 @@ def install(
 ) -> None:
     """Let systemd or cron start the guard at boot. A guard that is a service of the stack needs neither.
 
+    `haop up` does this by itself where it can, and `haop down` takes it back.
+
     Run as root, it installs a system unit in /etc/systemd/system. Run as another user, it installs a user unit in
     ~/.config/systemd/user, and runs `loginctl enable-linger`, so that the unit runs without a login. systemd also
     restarts a guard that was killed. Without systemd, or if lingering is not allowed, it adds an @reboot line to the
@@ -188,7 +184,10 @@ def install(
     if project.spec.guard_is_service:
         show("nothing to install: the guard is a service, which Docker starts at boot unless it was stopped")
         return
-    _print_installed(boot.install(project))
+    installed = boot.install(project)
+    show(f"installed {installed.what}{'' if installed.problem else ': the guard starts at boot'}")
+    if installed.problem:
+        Terminal().warn(*installed.problem)
 
 
 @app.command()
@@ -196,7 +195,8 @@ def install(
 def uninstall(ctx: typer.Context) -> None:
     """Remove the guard's systemd unit or crontab line.
 
-    The guard of a unit stops; `haop up` starts one in the background. With cron the guard keeps running.
+    The guard of a unit stops; `haop up` starts one in the background. With cron the guard keeps running. From then on
+    only `haop guard install` lets the guard start at boot.
 
     \b
     Examples:
@@ -204,44 +204,11 @@ def uninstall(ctx: typer.Context) -> None:
     """
     from haop.guard import boot
 
-    if removed := boot.uninstall(load_project(ctx, as_root=True)):
+    project = load_project(ctx, as_root=True)
+    removed = boot.uninstall(project)
+    if project.spec.deployment.has_guard and not project.spec.guard_is_service:
+        boot.decline(project)
+    if removed:
         show(f"removed {removed}; haop up starts a guard if none is running")
     else:
         show("no systemd unit and no crontab line is installed")
-
-
-def offer_install(ctx: typer.Context) -> None:
-    """Ask at a terminal, once, whether the guard should start at boot. A failure is only a warning."""
-    from haop.guard import boot, process
-
-    if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        return
-    cluster = open_cluster(ctx)  # again: `haop up` may have chosen another place for the guard
-    project = cluster.project
-    if not (cluster.guarded and boot.should_offer(project)):
-        return
-    ctx.close()  # releases the command's locks: the answer may take hours
-    question = "\nAfter a reboot there is no failover and no alert until the guard runs. Start the guard at boot?"
-    try:
-        agreed = typer.confirm(question, default=True, err=True)
-    except typer.Abort as error:  # Ctrl-D is no answer
-        if isinstance(error.__context__, KeyboardInterrupt):
-            raise
-        typer.echo(err=True)
-        return
-    boot.remember_answer(project)
-    if not agreed:
-        show("haop up will not ask again; to do it later: haop guard install")
-        return
-    try:
-        _print_installed(boot.install(project, only_lasting=True))
-    except (HaopError, OSError) as error:
-        hint = error.hint if isinstance(error, HaopError) else None
-        Terminal().warn(f"the guard will not start at boot: {error}", hint or "sudo haop guard install")
-        process.ensure(project)  # it was stopped for the unit's guard
-
-
-def _print_installed(installed: Installed) -> None:
-    show(f"installed {installed.what}{'' if installed.problem else ': the guard starts at boot'}")
-    if installed.problem:
-        Terminal().warn(*installed.problem)

@@ -2,7 +2,6 @@
 
 import typer
 
-from haop.cli.commands.guard import offer_install
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.opening import Reads, enter_project, open_cluster
 from haop.cli.output import Result, show
@@ -77,11 +76,7 @@ def _lost_nodes(ctx: typer.Context, request: NodesRequest, locks_as: Policy, *, 
     if opened.project.spec.follows:
         raise Refused("a follower gets its data from the other machine, and not from backups", hint=only_up())
     done = nodes.restore(opened, _confirmed(opened, request, terminal), checks, terminal)
-    try:
-        show(_result(done.cluster, done.assessment, done.summary, checks), as_json)
-    finally:  # also if the cluster is degraded
-        if done.assessment.status.primary and not (yes or as_json):
-            offer_install(ctx)
+    show(_result(done.cluster, done.assessment, done.summary, checks), as_json)
 
 
 def copy(ctx: typer.Context, request: CopyRequest, *, yes: bool, as_json: bool) -> None:

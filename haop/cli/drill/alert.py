@@ -21,7 +21,7 @@ def alert(
     names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Alerts; default: all.")] = None,
     heartbeat: Annotated[bool, typer.Option("--heartbeat", help="Only send the test alert.")] = False,
     allow_production: Annotated[
-        bool, typer.Option("--allow-production", help='Run it although haop.toml has environment = "production".')
+        bool, typer.Option("--allow-production", help="Run it on a production cluster, such as an adopted one.")
     ] = False,
     yes: YesOption = False,
     as_json: JsonOption = False,

@@ -55,7 +55,7 @@ class RunOptions:
         str, typer.Option(metavar="30s", help="Repair the cluster if writes fail for longer than this.")
     ] = "60s"
     allow_production: Annotated[
-        bool, typer.Option("--allow-production", help='Run it although haop.toml has environment = "production".')
+        bool, typer.Option("--allow-production", help="Run it on a production cluster, such as an adopted one.")
     ] = False
     approved_by: Annotated[str, typer.Option(metavar="NAME", help="For the report: who approved the drill.")] = ""
     ticket: Annotated[str, typer.Option(metavar="ID", help="For the report: the ticket that it belongs to.")] = ""
@@ -144,7 +144,7 @@ def run(ctx: typer.Context, drills: tuple[Drill, ...], options: RunOptions, *, a
     options.check()
     wanted = Plan(drills=drills, repeat=options.repeat, seed=options.seed, options=options.drill_options())
     cluster, terminal = open_cluster(ctx, changing="drill"), Terminal(options.yes)
-    request.prepare(cluster, terminal, allow_production=options.allow_production)
+    request.prepare(cluster, wanted, terminal, allow_production=options.allow_production)
     plan = request.possible(cluster, wanted, skip_others=all_possible)
     first = request.confirm(cluster, plan, options.max_outage, terminal)
 

@@ -126,8 +126,8 @@ def _document(root: Path, plan: AdoptionPlan | AdoptionRecord, *, done: bool) ->
     return document
 
 
-def undo_plan(project: Project, record: AdoptionRecord, lost: str | None) -> Result:
-    lines = [*_numbered(_undo_steps(project, record)), ""]
+def undo_plan(project: Project, record: AdoptionRecord, lost: str | None, *, keeps_backups: bool = False) -> Result:
+    lines = [*_numbered(_undo_steps(project, record, keeps_backups=keeps_backups)), ""]
     if lost:
         volume = project.spec.application.volumes.get("db1", "of db1")
         lines += [f"{record.container} will not have {lost}", f"the cluster's data stay in the volume {volume}\n"]
@@ -135,6 +135,10 @@ def undo_plan(project: Project, record: AdoptionRecord, lost: str | None) -> Res
             lines.append(f"to keep them, give the service that volume and the image {node_image(project.spec)}\n")
     else:
         lines += [f"{record.container} gets all data, but has no standby and no automatic failover", ""]
+    if record.dump and record.moved and record.returns_old_data and project.spec.has_archive:
+        lines += [f"backups and alerts end, because haop cannot protect PostgreSQL {record.dump.version}", ""]
+    elif project.spec.notify and record.moved and not keeps_backups:
+        lines += ["the alerts end, because a single container has alerts only together with backups", ""]
     return Result(lines)
 
 
@@ -147,16 +151,25 @@ def undone(
     *,
     done: bool,
     protect: str | None = None,
+    is_protected: bool = False,
 ) -> Result:
     facts = {"container": record.container, "folder": str(root), "done": done, "lost": lost}
     left = {"kept": kept, "password_files": [str(path) for path in password_files]}
-    lines = ["these files with passwords or keys stay behind; delete them once you need none of haop's backups:"]
-    lines += [f"  {path}" for path in password_files]
+    lines = []
+    if password_files:
+        lines += ["these files with passwords or keys stay behind; delete them once you need none of haop's backups:"]
+        lines += [f"  {path}" for path in password_files]
     if kept:
         lines.append(f"{kept}; the single container does not need them")
-    if protect:
-        lines.append(f"backups and alerts end with the cluster; to go on with the same ones: {protect}")
-    return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left, "protect": protect})
+    backups = {"protect": protect, "protected": is_protected}
+    return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left, **backups})
+
+
+def already_undone(root: Path, container: str, *, done: bool) -> Result:
+    facts = {"container": container, "folder": str(root), "done": done, "lost": None}
+    left = {"kept": None, "password_files": list[str](), "protect": None, "protected": True}
+    text = f"the adoption of {container} is undone already, and its backups and alerts go on"
+    return Result([text], document={"schema": "haop.adopt.undo/1", **facts, **left})
 
 
 def _short_steps(plan: AdoptionPlan) -> Iterator[str]:
@@ -328,7 +341,7 @@ def _repair_steps(repair: RepairPlan) -> Iterator[str]:
     yield f"start {repair.start.override.service} and the cluster"
 
 
-def _undo_steps(project: Project, record: AdoptionRecord) -> Iterator[str]:
+def _undo_steps(project: Project, record: AdoptionRecord, *, keeps_backups: bool) -> Iterator[str]:
     yield "make db1 the primary, stop the cluster: the database is unavailable for some seconds"
     if not record.returns_old_data:
         yield f"move the data back within {record.returned.volume}"
@@ -341,7 +354,10 @@ def _undo_steps(project: Project, record: AdoptionRecord) -> Iterator[str]:
     else:
         yield f"start {record.container}"
     yield _cleanup_step(project.spec, record)
-    yield f"rename the folder {project.root.name}"
+    if keeps_backups:
+        yield "go on with the same backups and alerts, as after haop protect; to end them: haop protect --undo"
+    else:
+        yield f"rename the folder {project.root.name}"
 
 
 def _cleanup_step(spec: ClusterSpec, record: AdoptionRecord) -> str:
@@ -350,10 +366,7 @@ def _cleanup_step(spec: ClusterSpec, record: AdoptionRecord) -> str:
     step = "once it answers, "
     if not record.returns_old_data:
         step += "drop haop's roles, "
-    step += f"delete the cluster's other volumes: {', '.join(deleted)}"
-    if "backup" in spec.sidecars:
-        step += "; no more backups are taken"
-    return step
+    return f"{step}delete the cluster's other volumes: {', '.join(deleted)}"
 
 
 def _numbered(steps: Iterable[str]) -> list[str]:

@@ -214,6 +214,9 @@ class Feature:
     def after_folder_restored(self, cluster: Cluster) -> None:
         """Do the feature's work after `haop join` has written `.env` into a project folder that lacked the file."""
 
+    def before_down(self, cluster: Cluster, progress: Progress, *, volumes: bool) -> None:
+        """Remove what would start the feature at boot, before `haop down` stops the nodes."""
+
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""
 
@@ -260,6 +263,12 @@ def prepare_replacement(cluster: Cluster) -> None:
     """Let every feature record what it needs of the present data, before older data replace them."""
     for feature in features(cluster.deployment):
         feature.before_replacement(cluster)
+
+
+def prepare_down(cluster: Cluster, progress: Progress, *, volumes: bool) -> None:
+    """Let every feature remove what would start it at boot."""
+    for feature in features(cluster.deployment):
+        feature.before_down(cluster, progress, volumes=volumes)
 
 
 def stop_features(cluster: Cluster) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from haop.core.cluster import Cluster, adopted_volume
-from haop.core.cluster.feature import features, stop_features
+from haop.core.cluster.feature import features, prepare_down, stop_features
 from haop.core.operations import desired_configuration
 from haop.core.project import Project, guard_hold, moved
 from haop.core.project.audit import audited
@@ -53,7 +53,8 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
     order = stop_order(cluster, nodes, orphans)
     pause = guard_hold.current_pause(cluster.project)
     if (stop_features(cluster) or order) and not (pause and pause.why == PAUSE_REPLACING):
-        guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # for a guard that systemd starts at boot
+        guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # for a guard whose unit cannot be removed
+    prepare_down(cluster, progress, volumes=volumes)
     if not order and not volumes:
         runtime.down(volumes=False, report=report)
         return ()

@@ -18,7 +18,7 @@ from haop.core.state.records.directory import CLUSTER_NAME
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.migration.readers import layouts
-from haop.model.config import reading
+from haop.model.config import defaults, reading
 from haop.model.config.sidecar_roles import RunsGuard
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
@@ -237,8 +237,11 @@ def _parse_toml(path: Path, text: str) -> Mapping[str, Any]:
 
 def _build_spec(path: Path, document: Mapping[str, Any], cluster_placement: Placement) -> ClusterSpec:
     kinds = [kind for kind in sidecar_kinds() if not (issubclass(kind, RunsGuard) and cluster_placement.no_service)]
+    left_off = [] if cluster_placement.reports_stops else [defaults.STOP_WITH_STACK]
+    if cluster_placement.has_former_defaults:  # The guard that runs, and what starts it at boot, rely on them.
+        left_off = [defaults.GUARD_SERVICE, defaults.STOP_WITH_STACK]
     try:
-        return ClusterSpec.from_toml(document, kinds)
+        return ClusterSpec.from_toml(document, kinds, left_off)
     except SpecError as error:
         hint = reading.stray_key_hint(path, key=error.key.rpartition(".")[2])
         raise BadConfiguration(f"{path}: {error}", hint=hint or f"the comments in {CONFIG} explain each key") from error

@@ -38,7 +38,7 @@ def read(folder: Path) -> Placement:
     if stored := PLACEMENT.read_if_intact(folder):
         return stored
     if folder.parent != directory.ROOT and has_run(folder):
-        return Placement(no_home=layouts.NOT_PLACED, no_service=layouts.NOT_PLACED)
+        return Placement(no_home=layouts.NOT_PLACED, no_service=layouts.NOT_PLACED, has_former_defaults=True)
     return Placement()
 
 

@@ -27,6 +27,7 @@ class Drill(ABC):
     crashes_primary: ClassVar[bool] = False  # whether the primary crashes, and may recover in place of a failover
     on_standby: ClassVar[bool] = False  # whether it breaks a standby instead of the primary
     keeps_standbys: ClassVar[bool] = False  # whether every standby keeps streaming
+    spares_clients: ClassVar[bool] = False  # whether it injects no fault, and so may run in production
     reconnects: ClassVar[bool] = False  # whether each write needs a new connection, as in an application without a pool
     through_network: ClassVar[bool] = False  # whether the clients use a network that the drill can change
     through_endpoint: ClassVar[bool] = False  # whether only clients of the endpoint notice it

@@ -33,6 +33,7 @@ class Restore(Drill):
     expects = "the copy has every write from before that moment and none from after it; clients notice nothing"
     variant = True
     keeps_standbys = True
+    spares_clients = True
     witnesses = ()
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:

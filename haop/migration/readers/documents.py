@@ -7,6 +7,7 @@ import re
 from typing import Any
 
 ADOPTION, FILE_BACKUP_STATUS, MINOR_UPGRADE = "adopt.json", "file-backup-status.json", "upgrade-minor.json"
+PLACEMENT = "placement.json"
 _MANY_FILES = 50  # 0.5.0 has watched a mount from this number of files on
 
 
@@ -22,6 +23,8 @@ def converted(name: str, document: Any) -> Any:
         return _with_restart_policy(document)
     if name == FILE_BACKUP_STATUS and isinstance(document, dict):
         return _with_contents(document)
+    if name == PLACEMENT and isinstance(document, dict):  # Up to 0.6.0, a missing key of haop.toml meant off.
+        return {"has_former_defaults": True, **document}
     return document
 
 

@@ -5,12 +5,12 @@ with the key and what was expected. Nothing here reads a file.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Self
 
-from haop.model.config import container, limits
+from haop.model.config import container, defaults, limits
 from haop.model.config.application import ApplicationSpec, endpoint_volume_of
 from haop.model.config.container import ContainerSpec
 from haop.model.config.databases import (
@@ -285,7 +285,7 @@ class ClusterSpec:
 
     @property
     def guard_is_service(self) -> bool:
-        """Whether the guard is a service of the stack: `haop.toml` asks for it, and this machine allows it."""
+        """Whether the guard is a service of the stack: `haop.toml` and this machine both allow it."""
         return bool(RunsGuard.among(self.sidecars))
 
     @property
@@ -349,12 +349,15 @@ class ClusterSpec:
         return next((node for node in self.nodes if node.name == name), None) or _raise(KeyError(name))
 
     @classmethod
-    def from_toml(cls, document: Mapping[str, Any], kinds: Iterable[type[Sidecar]] | None = None) -> Self:
+    def from_toml(
+        cls, document: Mapping[str, Any], kinds: Iterable[type[Sidecar]] | None = None, left_off: Collection[str] = ()
+    ) -> Self:
         """Validate a parsed `haop.toml`.
 
         Args:
             document: what `tomllib` read.
             kinds: the kinds of sidecars; None: ignore sidecars and their tables.
+            left_off: the keys of `defaults.py` that are off on this machine if they are missing.
 
         Raises:
             SpecError: a key is missing, unknown, or has a value that cannot be used.
@@ -363,6 +366,7 @@ class ClusterSpec:
         cluster, database = top.table("cluster"), top.table("database")
         postgres, drills = top.table("postgres", required=False), top.table("drills", required=False)
         runtime = cluster.choice("runtime", RUNTIMES, "local")
+        top.values = defaults.with_defaults(document, DEPLOYMENTS[runtime], left_off)
         top.over_hosts = runtime == HOSTS.runtime
         if not (manages_nodes := DEPLOYMENTS[runtime].manages_nodes):
             container.refuse_cluster_keys(document)
@@ -391,7 +395,6 @@ class ClusterSpec:
             engine=engine,
             durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
             sync_strict=cluster.flag("sync_strict", default=False),
-            environment=cluster.choice("environment", ENVIRONMENTS, "test"),
             rehearsal=cluster.flag("rehearsal", default=False),
             database=first.name,
             owner=first.owner,
@@ -416,6 +419,8 @@ class ClusterSpec:
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
             ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
+        usual_environment = "production" if spec.application.is_adopted else "test"
+        spec = replace(spec, environment=cluster.choice("environment", ENVIRONMENTS, usual_environment))
         spec = spec if manages_nodes else _with_container(spec, top)
         if spec.sync_strict and spec.durability is not Durability.SYNC:
             raise SpecError("cluster.sync_strict", 'only with durability = "sync"; set that, or remove this key')

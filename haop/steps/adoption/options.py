@@ -1,6 +1,5 @@
 """The options of `haop adopt`."""
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -20,6 +19,5 @@ class AdoptOptions:
     image: str | None = None  # The image of that version.
     passwords: tuple[str, ...] = field(default=(), repr=False)  # Those in --passfile.
     stop_with_stack: bool | None = None
-    ask_to_stop_with_stack: Callable[[], bool] = lambda: False
     folder: Path | None = None  # The folder of `haop protect`, also once its adoption has begun.
     additions: Additions | None = None  # What `haop protect` has added to the server; None unless it is protected.

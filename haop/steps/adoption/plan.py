@@ -306,16 +306,11 @@ def _choose(source: _Source, target: _Target, options: AdoptOptions, progress: P
         ports=_node_ports(old, source.server, options, in_place=target.in_place),
         in_place=target.in_place,
         service=source.service,
-        can_stop_with_stack=source.can_stop_with_stack,
-        stop_with_stack=source.can_stop_with_stack and _wants_to_stop_with_stack(options),
+        stop_with_stack=source.can_stop_with_stack and options.stop_with_stack is not False,
         # A built image gets a name of its own, because the service's next build would take the present one.
         image=f"haop-adopted-{target.name}:{old.id[:12]}" if "build" in source.service else None,
         dump=_dump_choices(source, target.name, options, progress) if old.needs_dump else None,
     )
-
-
-def _wants_to_stop_with_stack(options: AdoptOptions) -> bool:
-    return options.ask_to_stop_with_stack() if options.stop_with_stack is None else options.stop_with_stack
 
 
 def _node_ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, in_place: bool) -> tuple[int, ...]:

@@ -66,7 +66,6 @@ class Choices:
     in_place: bool = False
     service: Mapping[str, Any] = field(default_factory=dict, repr=False)  # its Compose configuration, if in place
     stop_with_stack: bool = False
-    can_stop_with_stack: bool = True
     image: str | None = None  # a new tag for the old image
     dump: DumpChoices | None = None
 
@@ -129,11 +128,7 @@ def build_plan(
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
-            *(
-                _service_remarks(old, server, spec, choices)
-                if choices.in_place
-                else _address_remarks(old, server, spec)
-            ),
+            *(_service_remarks(old, server, spec) if choices.in_place else _address_remarks(old, server, spec)),
             *container_settings.remarks(old, server, spec.compose, data_volume, choices.service),
             *(() if choices.in_place else _volume_remarks(old, data_volume)),
             *_archive_remarks(spec),
@@ -341,7 +336,7 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
         )
 
 
-def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec, choices: Choices) -> Iterator[Remark]:
+def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
     """Yield remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
     others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
@@ -365,13 +360,12 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec, ch
             message=f"the nodes stop and start with {old.service}: after docker compose stop or down, "
             "its volume can be copied",
         )
-    if not spec.application.stops_nodes:
-        other_way = "; or let the nodes stop with your stack: --stop-with-stack" if choices.can_stop_with_stack else ""
+    else:
         yield Remark(
             code="hot-copy",
             message="docker compose stop and down leave the nodes running: a copy of the volume is hot, "
             "and may be corrupt",
-            hint=f"run haop down before you copy it{other_way}",
+            hint="run haop down before you copy it",
         )
     yield Remark(
         code="data-stay",

@@ -40,6 +40,7 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
     elif alerts_fail:
         yield f"  - unnoticed failures: alerts are not delivered; see why: {haop} status"
     if spec.application.service:
-        yield f"next: test a failover, which ends all connections once: {haop} drill failover"
+        permission = " --allow-production" if spec.environment == "production" else ""
+        yield f"next: test a failover, which ends all connections once: {haop} drill failover{permission}"
     else:
         yield f"next: connect your applications: containers to db:5432 in network {spec.name}, others with: {haop} dsn"

@@ -127,6 +127,15 @@ def kept_data(cluster: Cluster, record: AdoptionRecord) -> str | None:
     return f"{upgrade.unused_data} stay in the folder {upgrade.folder(new=False)} of {record.returned.volume}"
 
 
+def keeps_backups(project: Project, record: AdoptionRecord) -> bool:
+    """Return whether the single container takes over the cluster's backups and alerts.
+
+    The data from before a dump are too old for `haop protect`. An adoption that never got the data has made no backup.
+    """
+    has_backups = project.spec.has_archive and (record.moved or record.was_protected)
+    return has_backups and not record.returns_old_data
+
+
 def password_files(root: Path, spec: ClusterSpec) -> list[Path]:
     """Return the files and folders of the project that have passwords or keys."""
     patterns = [ENV, SECRETS_FOLDER.in_project, TLS_FOLDER.in_project, ORIGINAL_COMPOSE_FILE.in_project]
@@ -147,8 +156,8 @@ def lost_writes(cluster: Cluster, record: AdoptionRecord) -> str | None:
 def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> OldServer:
     """Undo the adoption: give the data volume back to the old container, and start that container.
 
-    The standbys are deleted only after the old server answers. `set_folder_aside` completes the undo.
-    Returns the facts about that server.
+    The standbys are deleted only after the old server answers. Returns the facts about that server.
+    `set_folder_aside` completes the undo, unless the container is protected afterwards.
 
     Raises:
         HaopError: a step failed; the same command resumes from there.

@@ -29,7 +29,6 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         hint = Hint(f"complete it: {record.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
         if record.was_protected:
             message += "; there are no backups and alerts, and the slot haop_archive may keep WAL without a limit"
-            hint += f", then: haop protect {record.container}"
     elif record and record.moved and not record.done and not locks.command_record(project):
         finding = Finding(
             code="adoption-incomplete",

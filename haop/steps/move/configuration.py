@@ -155,6 +155,8 @@ def _carried_tables(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]
         for table, values in config_file.tables(old).items()
         if table.partition(".")[0] not in {"postgres", *_EXCLUDED}
     }
+    if old.spec.environment == "production" and not new.application.is_adopted:  # It would lose that default.
+        tables["cluster"]["environment"] = old.spec.environment
     if not old.spec.hosts:  # no failover between hosts meets the defaults of one machine
         for key in _RECOVERY:
             if getattr(old.spec.objectives, f"{key}_seconds") == getattr(Objectives(), f"{key}_seconds"):

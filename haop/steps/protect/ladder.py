@@ -29,6 +29,7 @@ from haop.core.project import (
     STACK,
     Project,
     applied,
+    env_file,
     load,
     load_folder,
     location,
@@ -234,6 +235,38 @@ def _client(cluster: Cluster, record: AdoptionRecord) -> ContainerClient:
     )
 
 
+def plan_after_undo(root: Path, record: AdoptionRecord) -> tuple[Undone, plan.Plan, dict[str, str]]:
+    """Return what `go_on` needs to protect the container to which `haop adopt --undo` has just given the data.
+
+    Raises:
+        Refused: the container cannot be protected, or the folder's configuration is not valid.
+    """
+    undone, override = Undone(load_folder(root), record), record.override
+    with connect_client() as docker:
+        found = docker.find(override.service, Path(override.project.folder)) if override else docker.find(record.id)
+    return undone, *plan_return(undone, found, None)
+
+
+def has_returned(project: Project) -> bool:
+    """Return whether the project is that of a protected container whose adoption was undone.
+
+    The folder also stays after `haop protect --undo`, whose deletion is then the later event.
+    """
+    actions = (event.action for event in project.newest_events() if event.outcome == "done")
+    undos = (action for action in actions if action in {"adopt --undo", "down --volumes"})
+    return bool(project.spec.container) and next(undos, None) == "adopt --undo"
+
+
+def complete_return(root: Path, progress: Progress) -> tuple[Cluster, Assessment]:
+    """Do what `go_on` does after it has written `haop.toml`; safe to repeat."""
+    with locks.hold_project(project := load(root), "protect"):
+        if record := AdoptionRecord.read(root):
+            _delete_leftovers(root)  # Only now: by these files, commands have found the cluster's folder.
+            record_event(project, "protect", record.container, node=NODE)
+            ADOPTION.remove(project.dot_haop)
+        return command.resume(Cluster.of(project), progress)
+
+
 def find_undone(found: OldContainer, base: Path, name: str | None) -> Undone | None:
     """Return the container's last undone cluster in `base`, if that had backups of the container's major version."""
     configs = base.resolve().glob(f"*{undo.FOLDER_SUFFIX}*/{undo.UNDONE_CONFIG}")
@@ -254,7 +287,7 @@ def find_undone(found: OldContainer, base: Path, name: str | None) -> Undone | N
 def plan_return(undone: Undone, found: OldContainer, database: str | None) -> tuple[plan.Plan, dict[str, str]]:
     """Return the plan and the files with which the container takes over the backups of its undone cluster."""
     former, secrets = undone.project, undone.project.secrets()
-    if undone.root.exists():
+    if undone.root != former.root and undone.root.exists():
         raise Refused(f"{undone.root} is in the way of {former.root.name}", hint="move it away")
     planned = plan.examine(found, undone.root, database, former.spec)
     roles = (secrets.replication_user, secrets.monitor_user)
@@ -274,24 +307,49 @@ def go_on(
     undone: Undone, planned: plan.Plan, files: Mapping[str, str], progress: Progress
 ) -> tuple[Cluster, Assessment]:
     """Turn the folder of an undone cluster into the project of the protected container, and start its services."""
+    former = undone.project
     with defer_signals():
-        _write(undone.project.root, files)
-        ADOPTION.remove(undone.project.root.rename(undone.root) / DOT_HAOP)
+        if former.root == undone.root:  # A folder that was set aside has that copy already.
+            mode = (former.root / CONFIG).stat().st_mode & 0o777
+            state_file.replace(former.root / undo.UNDONE_CONFIG, former.config, mode=mode)
+        private_folder.settle(former.root)
+        # Until haop.toml is replaced, the same command opens the cluster again, and needs its passwords for that.
+        removed = env_file.values(former.text(ENV)).keys() - env_file.values(files[ENV]).keys()
+        for_both = env_file.with_values_of(files[ENV], former.text(ENV), [*removed])
+        _write_environment(former.root, {**files, ENV: for_both})
+        _write_config(former.root, files[CONFIG])
+        _write_environment(former.root, files)
+        former.root.rename(undone.root)
         exposure.carry_out(undone.root, planned.secrets)
-    with locks.hold_project(project := load(undone.root), "protect"):
-        record_event(project, "protect", undone.record.container, node=NODE)
-        return command.resume(Cluster.of(project), progress)
+    return complete_return(undone.root, progress)
 
 
 def _write(root: Path, files: Mapping[str, str]) -> None:
     """Replace the project's files, and delete what only the stopped stack has needed."""
     private_folder.settle(root)
+    _delete_leftovers(root)
+    _write_environment(root, files)
+    _write_config(root, files[CONFIG])
+
+
+def _delete_leftovers(root: Path) -> None:
     for occasion in (Deleted.WITH_DATA, Deleted.WITH_ALL_DATA):
         declarations.delete(root / DOT_HAOP, occasion)
     for entry in (SECRETS_FOLDER, TLS_FOLDER):
         entry.remove(root / DOT_HAOP)
     shutil.rmtree(root / STACK, ignore_errors=True)
-    for name in (f"{ENV}.example", ENV, CONFIG):
-        former = (each for each in (root / name, root / f"{name}.undone") if each.exists())
-        mode = 0o600 if name == ENV else next((each.stat().st_mode & 0o777 for each in former), 0o644)
-        state_file.replace((root / name).resolve(), files[name], mode=mode)
+
+
+def _write_environment(root: Path, files: Mapping[str, str]) -> None:
+    _replace_keeping_mode(root / f"{ENV}.example", files[f"{ENV}.example"])
+    state_file.replace((root / ENV).resolve(), files[ENV], mode=0o600)
+
+
+def _write_config(root: Path, text: str) -> None:
+    """Replace `haop.toml`, which decides from then on whether the project is a cluster or a protected container."""
+    _replace_keeping_mode(root / CONFIG, text)
+
+
+def _replace_keeping_mode(path: Path, text: str) -> None:
+    former = (file for file in (path, path.with_name(f"{path.name}.undone")) if file.exists())
+    state_file.replace(path.resolve(), text, mode=next((file.stat().st_mode & 0o777 for file in former), 0o644))

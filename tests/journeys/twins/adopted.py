@@ -14,7 +14,7 @@ class AdoptedTwin(Twin):
     differences = (*Difference,)
 
     def add_haop(self) -> None:
-        option = "--stop-with-stack" if self.stack.stop_with_stack == "yes" else "--no-stop-with-stack"
+        option = "" if self.stack.stop_with_stack == "yes" else "--no-stop-with-stack"
         self.run(f"haop adopt db --yes {option}")
         if self.stack.primary != "db1":
             self.run("haop switchover --yes")

@@ -20,7 +20,7 @@ class Difference(Row):
     ALL_RELOADED = ("load a dump of `pg_dumpall --clean`",)
     RENAMED = ("rename the folder", "up")
     SECOND_PROJECT = ("start the files as a second project, from a copy or with `-p`",)
-    VOLUME_COPIED = ("[copy the volume](#copies-of-the-volume) without `stop_with_stack`", "down", "up")
+    VOLUME_COPIED = ("[copy the volume](#copies-of-the-volume) with `stop_with_stack = false`", "down", "up")
     COPY_PUT_BACK = ("put a copy of the volume back", "adopt --use-files")
     DATA_DIRECTORY = ("use the data directory in `db`, as `pg_ctl` does",)
 

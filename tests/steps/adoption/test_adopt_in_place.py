@@ -12,6 +12,7 @@ from haop.system.programs import run
 from tests import support
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker, try_docker
+from tests.guard.conftest import await_healthy
 
 
 def assert_up_keeps_the_adoption(haop, stack):
@@ -75,7 +76,7 @@ def test_adopted_stack_works_survives_a_switchover_and_is_undone(haop, folder):
         assert stack.attempt("--file", "compose.yaml", "up", "--detach", "--wait", "db").returncode
         stack.compose("up", "--detach", "--wait")
         assert stack.sql("INSERT INTO orders VALUES (1002); SELECT count(*) FROM orders") == "1002"
-        assert (done := haop("status")).code == 0, done
+        await_healthy(stack.cluster)  # The nodes have restarted with the service.
 
         older = shutil.copytree(stack.project, folder / "backup" / "older", symlinks=True)
         stack.sql("CREATE UNLOGGED TABLE baskets AS SELECT 1 AS id")

@@ -36,7 +36,7 @@ as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, for the file
 @pytest.fixture(scope="module")
 def stack():
     with support.folder() as folder, on_a_folder(folder) as running:
-        assert "hot-copy" in adopt(running)
+        assert "hot-copy" in adopt(running, "--no-stop-with-stack")
         yield running
 
 

@@ -123,7 +123,7 @@ def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_report
     stack = Stack(folder, 17, *SHOP)
     stack.edit('/data"]', '/data", "./init:/docker-entrypoint-initdb.d:ro"]')
     with stack.running():
-        done = stack.adopt(haop)
+        done = stack.adopt(haop, "--no-stop-with-stack")
         assert (done.code, "haop adopt --afresh" in done.out) == (0, True), done
         stack.compose("exec", "-T", "db", "psql", "-U", "shop", "-d", "postgres", "-c", "CREATE TABLE stray ()")
         assert "data-kept" not in findings(haop)
@@ -181,7 +181,7 @@ def assert_check_and_up_say_that_the_application_is_cut_off(haop, stack, caplog)
 def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop, folder, caplog):
     (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'yes'}}}\n")
     with Stack(folder, 17, *SHOP).running() as stack:
-        assert (done := stack.adopt(haop)).code == 0, done
+        assert (done := stack.adopt(haop, "--no-stop-with-stack")).code == 0, done
         assert findings(haop).keys().isdisjoint({"image-changed", "endpoint-differs"})
         assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
         assert_check_and_up_say_that_the_application_is_cut_off(haop, stack, caplog)

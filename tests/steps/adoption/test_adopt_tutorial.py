@@ -56,7 +56,7 @@ def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None
             assert "COPY public.orders" in (folder / "before-haop.sql").read_text()
             plan, adoption = printed_by(screens, "haop adopt db")
             assert f"reuse volume {name}_data for db1" in plan
-            for question in ("stop and start with your stack", "Folder for", "Address for alerts"):
+            for question in ("Folder for", "Address for alerts"):
                 assert (question in plan, question in adoption) == (False, True)
             assert "not protected against" in adoption
             (status,) = printed_by(screens, "haop status")

@@ -30,7 +30,9 @@ def shop():
         stack.edit('volumes: ["data:', 'volumes: ["./my.conf:/etc/my.conf:ro", "data:')
         with stack.running():
             made = Shop(stack, receiver)
-            assert "hidden-for-now" not in made.script(f"adopt db --yes --json --first-port {support.free_ports(2)}")
+            assert "hidden-for-now" not in made.script(
+                f"adopt db --yes --no-stop-with-stack --json --first-port {support.free_ports(2)}"
+            )
             made.toml.write_text(f"{made.toml.read_text()}\n[notify]\n")
             with (stack.project / ".env").open("a") as env:
                 env.write(f'NOTIFY_URLS="{receiver.url}"\n')
@@ -46,7 +48,7 @@ def test_adopted_service_has_no_edit_even_without_a_baseline(shop):
     assert "PostgreSQL: maintenance_work_mem = 70MB; to" in shop.notes()["service-edited"]
     shop.script("up")
     assert "maintenance_work_mem" in shop.notes()["service-edited"]
-    shop.haop("up", answers={"Carry them": "y", "at boot": "n"})
+    shop.haop("up", answers={"Carry them": "y"})
     assert (shop.notes(), shop.stack.sql("SHOW maintenance_work_mem")) == ({}, "70MB")
 
 
@@ -108,7 +110,7 @@ def test_edit_of_both_files_names_both_values_and_needs_an_answer(shop):
     shop.toml.write_text(shop.toml.read_text().replace('\nwork_mem = "8MB"', '\nwork_mem = "32MB"'))
     assert "work_mem = 16MB (haop.toml was edited too, and has 32MB)" in shop.script("up --carry-edits --yes")
     assert shop.stack.sql("SHOW work_mem") == "32MB"
-    shop.haop("up", answers={"Do it now": "y", "at boot": "n"})
+    shop.haop("up", answers={"Do it now": "y"})
     assert (shop.notes(), shop.stack.sql("SHOW work_mem")) == ({}, "16MB")
 
 

@@ -11,6 +11,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
+from tests.failure_points import interrupt
 from tests.steps.protect.stack import HAOP, plain, protected
 
 pytestmark = pytest.mark.timeout(1800)
@@ -55,9 +56,7 @@ def test_container_starts_on_a_backup_of_its_upgraded_cluster():
         shop.haop("restore-point", "cluster")
         shop.write()
         shop.edit(image="postgres:17")
-        assert "haop protect db" in shop.haop("adopt", "--undo", "--yes")
-        assert shop.haop("protect", "db", "--dry-run", "--json")["repository"] == str(shop.repository)
-        assert "has old data" in shop.haop("protect", "db", "--yes")
+        assert "has old data" in shop.haop("adopt", "--undo", "--yes")
 
         shop.docker("compose", "down", "--volumes")
         shop.haop("restore", "cluster", "--to-name", "cluster", "--yes")
@@ -66,6 +65,48 @@ def test_container_starts_on_a_backup_of_its_upgraded_cluster():
         assert shop.docker("exec", shop.container, *over_network) == str(orders)
         shop.haop("protect", "--undo", "--yes")
         assert shop.sql(ROLES) == "shop"
+
+
+def test_undo_that_is_killed_again_and_again_ends_with_the_same_backups():
+    with plain() as shop:
+        shop.haop(*adoption(), "--backup", str(shop.repository))
+        shop.haop("backup")
+        assert "PASSED" in shop.haop("drill", "restore", "--yes")
+        assert "--allow-production" in shop.haop("drill", "failover", "--yes", code=2)
+        orders = shop.write()
+        shop.haop("restore-point", "cluster")
+        assert "go on with the same backups" in shop.haop("adopt", "--undo", "--dry-run")
+        undo = ("-C", shop.folder, "adopt", "--undo", "--yes")
+        ladder = "haop.steps.protect.ladder"
+        for point in (f"before {ladder}._write_config", f"after {ladder}._write_config", "after apply the config"):
+            interrupt(undo, point)
+            assert shop.orders() == orders
+        for _ in range(2):
+            assert shop.haop(*map(str, undo), "--json")["protected"]
+
+        shop.write()
+        shop.await_archive()
+        assert (shop.problems(0), sorted(shop.folder.iterdir())) == ([], [shop.folder / "compose.yaml", shop.project])
+        shop.haop("restore", "cluster", "--to-name", "cluster", "--yes")
+        assert shop.orders() == orders
+        shop.haop("protect", "--undo", "--yes")
+        assert "was not made by haop adopt" in shop.haop("adopt", "--undo", "--yes", code=2)
+        assert shop.sql(ROLES) == "shop"
+
+
+def test_undo_says_so_if_the_container_cannot_be_protected():
+    with plain() as shop:
+        shop.haop(*adoption(), "--backup", str(shop.repository))
+        shop.haop("backup")
+        shop.edit(command="postgres -c wal_level=minimal -c max_wal_senders=0")
+        printed = " ".join(shop.haop("adopt", "--undo", "--yes", code=3).split())
+        assert ("backups and alerts have ended" in printed, "then: haop protect db" in printed) == (True, True)
+
+        shop.edit(command="postgres")
+        shop.up()
+        shop.haop("protect", "db", "--yes")
+        shop.write()
+        shop.await_archive()
 
 
 def await_upload(shop):
@@ -99,9 +140,8 @@ def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store(with_store
 
     done = shop.haop(*command, "--json")
     assert (done["done"], done["folder"]) == (True, str(project))
-    assert f"haop protect {shop.container}" in shop.haop("-C", project.name, "adopt", "--undo", "--yes")
-    assert (shop.sql(ROLES), shop.sql("SHOW wal_keep_size"), shop.orders()) == ("shop", "0", orders)
-    shop.haop("protect", shop.container, "--yes")
+    assert shop.haop("-C", project.name, "adopt", "--undo", "--yes", "--json")["protected"]
+    assert shop.orders() == orders
 
     await_upload(shop)
     assert (shop.repository / "offsite.line").read_text().split()[0] == "original"

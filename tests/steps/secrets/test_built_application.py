@@ -31,10 +31,6 @@ def test_image_and_mount_have_no_secret_from_protect_over_adopt_and_back(stack):
     assert exposed(stack.folder, stack.project) == set()
 
     stack.haop("adopt", "--undo", "--yes")
-    (undone,) = stack.folder.glob("*.undone-*")
-    assert exposed(stack.folder, undone) == set()
-
-    stack.protect()
     assert (exposed(stack.folder, stack.project), stack.write()) == (set(), 1001)
     assert [*private.parent.glob(f"{stack.name}*")] == [(stack.project / ".env").resolve().parent]
 

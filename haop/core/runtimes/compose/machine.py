@@ -5,6 +5,7 @@ import platform
 import sys
 from collections.abc import Mapping
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,10 @@ def best_placement(project: Project) -> Placement:
         socket = engine.socket_path()
     except HaopError:
         return project.placement
+    return replace(_placement(project, facts, socket), reports_stops=not _is_podman(facts))
+
+
+def _placement(project: Project, facts: Mapping[str, Any], socket: str | None) -> Placement:
     if not socket:
         return _without_state_directory("Docker is not reached through a socket")
     if project.records == project.dot_haop:  # a state directory that exists stays
@@ -51,9 +56,13 @@ def obstacle(facts: Mapping[str, Any]) -> str | None:
         "Docker runs in a virtual machine": is_desktop or facts.get("KernelVersion") != platform.release(),
         "Docker runs in a user namespace": bool(options & {"name=rootless", "name=userns"}),
         "Docker is a snap, which cannot write to /var/lib": str(facts.get("DockerRootDir")).startswith("/var/snap/"),
-        "the engine is Podman": any("Podman" in each.get("Name", "") for each in facts["Components"]),
+        "the engine is Podman": _is_podman(facts),
     }
     return next((reason for reason, applies in reasons.items() if applies), None)
+
+
+def _is_podman(facts: Mapping[str, Any]) -> bool:
+    return any("Podman" in component.get("Name", "") for component in facts["Components"])
 
 
 def _access_problem(socket: Path) -> str | None:

@@ -122,6 +122,8 @@ class Placement:
     is_cgroupfs: bool = False  # Docker's cgroup driver; the default is systemd
     no_home: str | None = None  # why the records stay in `.haop`
     no_service: str | None = None  # why the guard is a process of the host; never None without a home
+    reports_stops: bool = True  # whether the engine tells that a service is asked to stop, which Podman does not
+    has_former_defaults: bool = False  # an earlier release has started the cluster, and `haop up` has not run since
 
 
 PLACEMENT = Record(
