@@ -8,6 +8,15 @@ from haop.application.override_record import override_of
 from haop.application.stack import Database, Stack
 from haop.core.project import Project
 from haop.core.state.records.configuration import PROTECTED_CONTAINER
+from haop.core.state.records.rename import RENAME, present_name
+
+
+def as_renamed(recorded: ComposeProject, project: Project) -> ComposeProject:
+    """Return the Compose project of a protected container, which may have got another name since it was recorded."""
+    configured, rename = project.spec.container, RENAME.read_if_intact(project)
+    if not (configured and rename and rename.project and present_name(configured, rename) == rename.present):
+        return recorded
+    return recorded if recorded.name == rename.present.project else ComposeProject(**rename.project)
 
 
 def stack_of(project: Project) -> Stack | None:
@@ -18,7 +27,7 @@ def stack_of(project: Project) -> Stack | None:
         if not (recorded.get("project") and container.service):
             return None
         database = Database(container.service, recorded["volume"])
-        return Stack(ComposeProject(**recorded["project"]), (database,), own_files)
+        return Stack(as_renamed(ComposeProject(**recorded["project"]), project), (database,), own_files)
     if not (override := override_of(project)):
         return None
     adoption = AdoptionRecord.read(project.root)

@@ -14,6 +14,8 @@ class _Entry(Flag):
 IDENTIFIER = "system_identifier"  # of the cluster; it makes the folder a repository
 FETCHING = "fetching"  # the folder is being filled from the offsite store (store/worker/fetch.py)
 SWITCHING = "switching"  # an upgrade is moving a history (former.sh)
+PROVISIONAL = "provisional"  # in a history of former/: it has the backups of other data (provisional.sh)
+OTHER_DATA = "other_data"  # names the provisional history that is being written
 FILE_SNAPSHOTS = "haop-files"  # restic's repository, here or at the top of the offsite store; only root may read it
 
 _ENTRIES = {
@@ -58,6 +60,7 @@ _ENTRIES = {
     "lost+found": _Entry.EARLY,  # of a new disk
     FILE_SNAPSHOTS: _Entry.EARLY,
     FETCHING: _Entry.EARLY,
+    OTHER_DATA: _Entry.EARLY,
 }
 # Temporary files, and the offsite service's, such as offsite.rival: the last write of a second cluster to the store.
 _EARLY_PREFIXES = ("offsite.", ".offsite-", ".fetch", ".new.", "drilled")

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
+from haop.backup.layout import PROVISIONAL
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 
@@ -286,6 +287,7 @@ class Repository:
     receiving: bool = False  # a running cluster writes to it
     postgres: int | None = None  # the major version; not recorded before format 6
     ended: datetime | None = None  # when an upgrade, or the return from one, set it aside
+    provisional: bool = False  # it has other data of a protected container, which the owner has not accepted
     former: tuple[str, ...] = ()  # the repositories in `former/`
 
     @property
@@ -452,6 +454,7 @@ def parse(lines: Iterable[str]) -> Repository:
         segment_bytes=size,
         wal_bytes=sum({path: length for path, length, _ in files if _SEGMENT.fullmatch(path)}.values()),
         health=parse_health(lines),
+        provisional=PROVISIONAL in texts,
         restores=tuple(sorted(restores, key=lambda each: each.at)),
         timeline=max([1, *(each.timeline for each in restored), *current]),
         highest=max([1, *histories, *(timeline for timeline, _ in segments)]),
@@ -553,6 +556,10 @@ class Lineage:
         postgres, ended = self.repository.postgres, self.repository.ended
         if ended:
             return f"{self.name}: PostgreSQL {postgres or '?'}, set aside at {local_time(ended)}"
+        if self.repository.provisional:
+            until = self.last_write or self.repository.last_segment[1]
+            written = f"; last written at {local_time(until)}" if until else ""
+            return f"{self.name}: PostgreSQL {postgres or '?'}, provisional backups of other data{written}"
         how = f"PostgreSQL {postgres}, begun" if postgres and not self.repository.restores else "restored from backups"
         how = "split off from another writer's lineage" if self.split else how
         origin = f"{how} at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
@@ -574,7 +581,7 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
             sections[-1][1].append(text)
     found = []
     for (name, *words), texts in sections:
-        content = parse(texts)
+        content = replace(parse(texts), provisional=PROVISIONAL in words)
         restored_at, last_write = (
             datetime.fromtimestamp(int(each), UTC) if each.isdecimal() and len(each) <= 10 else None
             for each in [*words, "", ""][:2]
@@ -603,7 +610,9 @@ def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
 
     A lineage has ended if an upgrade has set it aside, or if another was created after its last write. A rehearsal
     and a lineage that has split off replace no other. If all others have ended, the last of those is returned, too.
+    A provisional lineage counts only if there is no other.
     """
+    lineages = [lineage for lineage in lineages if not lineage.repository.provisional] or lineages
     replacing = [lineage for lineage in lineages if not (lineage.rehearsal or lineage.split)]
     active = [
         lineage

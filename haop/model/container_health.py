@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
-from haop.model.service import State
+from haop.model.service import LeftVolume, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, refusal_hint, refusal_message
 
 NO_CONTAINER = "it has no container"
@@ -18,8 +18,8 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
         yield Finding(
             code="other-data",
             severity=Severity.ERROR,
-            message=f"{container} has other data than its backups: {why}; these data are not backed up",
-            hint=_other_data_hint(node.service.other_version),
+            message=f"{container} has other data than its backups: {why}",
+            hint=_other_data_hint(node.service.other_version, node.service.left_volume),
         )
     elif isinstance(node, Unreachable) and node.refuses:
         hint: str = only_up("set up haop's roles and rules again")
@@ -38,11 +38,27 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
         yield Finding(code="no-primary", severity=Severity.ERROR, message=f"{container} is a standby", hint=hint)
 
 
-def _other_data_hint(other_version: int | None) -> str:
+def _left_volume_hint(left: LeftVolume) -> str:
+    where = f"the data of the backups are still in {left.volume}, which {left.container} does not use"
+    if not left.project:
+        return f"{where}; to get them back, mount {left.volume} again"
+    return (
+        f"{where}; if you have renamed the stack, get them back in its folder: docker compose down, write "
+        f"COMPOSE_PROJECT_NAME={left.project} into .env, docker compose up --detach"
+    )
+
+
+def _other_data_hint(other_version: int | None, left: LeftVolume | None) -> str:
     if other_version:  # it cannot start on the backups, so a restore refuses
         return (
-            f"if you have upgraded it, back up the data of PostgreSQL {other_version}: haop protect --accept-data; "
-            "if not, create the container with its former image"
+            f"if you have upgraded it, go on with PostgreSQL {other_version}: haop protect --accept-data; "
+            f"if not, create the container with its former image{f' and {left.volume}' if left else ''}"
+        )
+    if left:
+        return Hint(
+            f"{_left_volume_hint(left)}; or restore them: haop restore cluster --latest; to go on with the new data "
+            "instead: haop protect --accept-data",
+            "restore",
         )
     return Hint(
         "to get the backed-up data back: haop restore cluster --latest; to go on with the new data: "
@@ -59,7 +75,15 @@ def _remedy(container: ContainerSpec, node: Unreachable) -> str:
     restore = Hint(
         f"see why: haop logs --node {node.name}; if its data are damaged: haop restore cluster --latest", "restore"
     )
+    left = node.service.left_volume
     match node.service.state:
+        case _ if left and left.container:
+            return f"{_left_volume_hint(left)}; to go on with the new data instead: haop protect NAME --accept-data"
+        case _ if left and left.project:
+            return (
+                f"start it: {container.start_command}; if you have renamed the stack, its data are still in "
+                f"{left.volume}, so first write COMPOSE_PROJECT_NAME={left.project} into its .env"
+            )
         case _ if _is_removed(node):
             start = "run it again" if container.name else f"start it: {container.start_command}"
             return f"{start}; if it has another name: haop protect NAME"

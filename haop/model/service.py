@@ -152,6 +152,15 @@ def start_hint(problem: Problem | None, hint: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class LeftVolume:
+    """The volume or folder with the data of a protected container's backups, which the container does not use."""
+
+    volume: str
+    container: str | None  # It runs on another volume in its place.
+    project: str | None  # The volume is named after this Compose project, and not after a new name.
+
+
+@dataclass(frozen=True, slots=True)
 class ServiceState:
     """The state of one service, and what else the runtime knows about it."""
 
@@ -166,6 +175,7 @@ class ServiceState:
     put_back: bool = False  # it is fenced, because its owner has put other files into its adopted volume
     other_data: str | None = None  # why a protected container's data are not those of the backups
     other_version: int | None = None  # the major version of such data, if it is not that of the backups
+    left_volume: LeftVolume | None = None
     problem: Problem | None = None  # `remark` has the details
     has_failed: bool = False  # it was not stopped on purpose, and the runtime will not start it again
     is_restarting: bool = False  # the runtime will, after a pause

@@ -304,7 +304,7 @@ def writes_of(seen: Observation) -> Writes:
         "source-no-primary": "fail: there is no primary",
         "source-stopped": f"fail: the database on {seen.source} is stopped",
         "source-silent": f"unknown: {seen.source} does not answer",
-        "other-data": "go to the other data, and are not backed up",
+        "other-data": "go to the other data",
         "no-primary": "fail: there is no primary",
     }
     if code := next((code for code in verdicts if code in by_code), None):

@@ -1,8 +1,9 @@
 """Chooses the lineage to restore: the backups and WAL of one of the clusters that have written to the backups."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from haop.backup.previous_version import copy_command
 from haop.backup.repository import Lineage, Repository
 from haop.errors import Refused
 from haop.system.dialogue import Operator
@@ -53,6 +54,18 @@ def ask(lineages: Sequence[Lineage], operator: Operator) -> Lineage:
     if typed not in by_name:
         raise Refused(f"there is no lineage {typed!r}; nothing was changed", hint=f"lineages: {', '.join(by_name)}")
     return by_name[typed]
+
+
+def later_provisional(found: Sequence[Lineage], chosen: Lineage, *, is_in_store: bool) -> Iterator[str]:
+    """Yield a warning for each provisional lineage with a backup from after the end of the chosen one."""
+    _, end = chosen.repository.last_segment
+    for lineage in found:
+        content = lineage.repository
+        if lineage is chosen or not content.provisional or content.ended or not content.backups:
+            continue
+        if not end or (content.last_segment[1] or end) >= end:
+            how = f"add --line {lineage.name}" if is_in_store else copy_command(lineage, offsite=False)
+            yield f"the container has had other data since, which are in the lineage {lineage}. To restore those: {how}"
 
 
 def name_of_timeline(timeline: int) -> str:

@@ -74,6 +74,8 @@ class Origin:
                     f"{error.hint}. Or choose another lineage with --line: {'. '.join(others)}", includes=[error.hint]
                 )
             raise
+        if source.lineage is None:
+            recovery.warnings.extend(lineages.later_provisional(found, lineage, is_in_store=self._store is not None))
         if lineage.repository.ended and source.lineage is None:
             recovery.warnings.append(f"this is the lineage {lineage}; what was written after that is not in it")
         elif lineage.restored_at and source.lineage is None and len(repository.active_lineages(found)) == 1:
@@ -120,7 +122,7 @@ class Origin:
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
                 "running, and repeat the command there without --line"
             )
-            if lineage.repository.ended:
+            if lineage.repository.ended or lineage.repository.provisional:
                 hint = f"{previous_version.copy_command(lineage, offsite=False)}; or {hint}"
             raise Refused(
                 f"the lineage {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint

@@ -39,7 +39,7 @@ is_recent() {  # a file, minutes
 print_catalogue() {  # its folder
     for file in "$1"/backups/*.info "$1"/backups/*.keep "$1"/backups/*.left "$1"/backups/*.unusable "$1"/wal/*.history \
         "$1/points" "$1/undone" "$1/damaged" "$1/drilled" "$1/tried" "$1/unsound" "$1/suspect" "$1/periodic" \
-        "$1/gaps" "$1/segment_size" "$1/version" "$1/ended"; do
+        "$1/gaps" "$1/segment_size" "$1/version" "$1/ended" "$1/provisional"; do
         if [ ! -f "$file" ]; then continue; fi
         echo "text ${file#"$1"/}"
         while read -r line || [ "$line" ]; do printf 'text %s %s\n' "${file#"$1"/}" "$line"; done <"$file"

@@ -9,7 +9,7 @@ move_history() {  # from, to: all files but system_identifier
 
 # Makes the repository that of the cluster with this identifier; the services must not run. The file system_identifier leaves
 # last and returns first, so that a later call can complete or reverse one that was killed.
-switch() {  # system identifier; with "anew", the present history ends even if it has that identifier
+switch() {  # system identifier; with "anew", the present history ends in any case, for the provisional one
     known=$(cat "$repository/system_identifier" 2>/dev/null || true)
     own=$repository/former/$1
     if [ -z "${2:-}" ] && [ "$known" = "$1" ] && [ ! -e "$own" ] && [ ! -e "$repository/switching" ]; then return; fi
@@ -18,6 +18,8 @@ switch() {  # system identifier; with "anew", the present history ends even if i
     if [ "${2:-}" ]; then  # one identifier may then have several histories; a repeated call uses the same name
         if [ ! -s "$repository/switching" ]; then echo "$known-$(date +%s)" | write_file "$repository/switching"; fi
         aside=$repository/former/$(cat "$repository/switching") own=$repository/former/none
+        accepted=$(cat "$repository/other_data" 2>/dev/null || true)
+        case $accepted in "$1"-*[!0-9]*) ;; "$1"-[0-9]*) own=$repository/former/$accepted ;; esac
         if [ -f "$aside/system_identifier" ]; then known=; fi
     else
         : >"$repository/switching"
@@ -38,6 +40,7 @@ switch() {  # system identifier; with "anew", the present history ends even if i
     if [ -f "$repository/ended" ]; then echo - | write_file "$repository/ended"; fi  # the store may not allow to delete it
     rm -rf "$repository/trial" "$repository/checked" "$repository/slots" "$repository/offsite.copied" "$repository/offsite.rival" \
         "$repository"/offsite.failed-*
+    end_provisional_histories
     flush "$repository"
     rm "$repository/switching"
 }

@@ -12,6 +12,7 @@ if [ "$#" -gt 0 ]; then shift; fi
 case $action in
     receive | tend | health | keep | unkeep | drilled | unsound | point | undone | damaged | restored | fetch | wal_end | server) "$action" "$@" ;;
     state | take | prune | scan | crossings | records | recover | try | switch | names | running | changes | versions) start_keepalive; "$action" "$@" ;;
+    provisional_histories | use_provisional | provisional_health) "$action" "$@" ;;
     unpack_early) start_keepalive; unpack_early "$@" ;;
     retention) start_keepalive; print_retention ;;
     passwords) write_file "$HAOP_SECRETS/passfile" ;;

@@ -19,6 +19,7 @@ print_readme() {  # the repository's folder, its major version
   abandoned/        WAL that is not in the current history: what a restore has taken back, or a failover has lost
   names/            the names of the tables, which WAL lacks, for `haop backup changes`; no restore needs them
   former/NUMBER/    what an upgrade to another major version has set aside: a folder like this one, with its own README.txt
+                    With the file "provisional": the backups of other data that a protected container has had
 
 Run these commands as the user who is to run the server, in an empty folder, with PostgreSQL's programs in PATH. Before, set R
 to the path of this folder, and IDS to a backup without a parent.

@@ -5,11 +5,17 @@ server_file=$HAOP_SECRETS/server  # in memory: after a start of this service, th
 
 server() {  # ADDRESS PORT START_TIME WAL_SENDER_TIMEOUT; without arguments: there is no server to connect to
     echo "$*" | write_file "$server_file"
+    if [ "$#" -gt 0 ] && [ -e "$repository/other_data" ]; then end_provisional_histories || true; fi
 }
 
 read_server() {
     server_address='' server_port='' server_start='' sender_timeout=''
     if [ -f "$server_file" ]; then read -r server_address server_port server_start sender_timeout <"$server_file"; fi
+    if [ "${HAOP_SERVER:-}" ]; then  # the container of a provisional history serves one start of the server
+        read -r server_address server_port server_start sender_timeout <<SERVER
+$HAOP_SERVER
+SERVER
+    fi
     if [ "$server_address" ] && ! is_attached "$server_address"; then server_address='' server_port='' server_start=''; fi
 }
 

@@ -137,10 +137,44 @@ def test_a_former_history_is_pruned_only_when_nothing_needs_it(script):
     assert ids(script.state()) == ["20260202T000000Z"]
 
 
+def test_a_killed_acceptance_is_completed_with_both_histories(folder):
+    name, later = f"{NEW}-1767312000", "20260102T000000Z"
+    for kill_at in range(1, 100):
+        (folder / str(kill_at)).mkdir()
+        script = Script(folder / str(kill_at))
+        script.run("use_provisional", name)
+        (provisional := script.home / "former" / name / "backups" / later).mkdir()
+        provisional.with_suffix(".info").write_text(f"{later} - 1 0/1000028 0/1000100 8 1767312001\n")
+        (provisional / "base.tar.gz").write_text(later)
+        if not script.run("switch", NEW, "anew", kill_at=kill_at).returncode:
+            break
+        script.run("switch", NEW, "anew")
+        (earlier,) = (present := script.state()).former
+        assert (script.owner(), ids(present), present.provisional) == (NEW, [later], False)
+        assert ids(script.state("in", f"former/{earlier}")) == [BACKUP]
+    assert 5 < kill_at < 99
+
+
+def test_a_provisional_history_ends_only_when_the_earlier_data_are_back(script):
+    names = (f"{NEW}-1", "7003-2")
+    for name in names:
+        script.run("use_provisional", name)
+    script.run("server")
+    assert [script.state("in", f"former/{name}").ended for name in names] == [None, None]
+    script.run("server", "127.0.0.1", "5432", "1", "3s")
+    assert all(script.state("in", f"former/{name}").ended for name in names)
+    assert (script.owner(), ids(script.state())) == (OLD, [BACKUP])
+
+
 def line(name, born, last_write, ended=None):
     start = datetime(2026, 1, 1, tzinfo=UTC)
     born, last_write, ended = (hour and start + timedelta(hours=hour) for hour in (born, last_write, ended))
-    return Lineage(name=name, repository=Repository(ended=ended), restored_at=born, last_write=last_write)
+    return Lineage(
+        name=name,
+        repository=Repository(ended=ended, provisional=name == "provisional"),
+        restored_at=born,
+        last_write=last_write,
+    )
 
 
 @pytest.mark.parametrize(
@@ -149,6 +183,9 @@ def line(name, born, last_write, ended=None):
         ([line("15", None, 6, ended=5), line("18", 5, 9)], "18"),
         ([line("15", None, 9), line("18", 5, 8, ended=7)], "15"),  # after --back
         ([line("15", None, 2), line("15 restored", 3, 6, ended=5)], "15 restored"),  # 18 has uploaded nothing
+        ([line("15", None, 2), line("provisional", 3, 9)], "15"),
+        ([line("15", None, 2, ended=5), line("provisional", 3, 4)], "15"),  # the acceptance has not reached the store
+        ([line("provisional", 3, 9)], "provisional"),
     ],
 )
 def test_a_former_history_is_not_production(found, active):

@@ -426,6 +426,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "model/finding.py",
         "model/container_health.py",
         "steps/protect/engine.py",
+        "steps/protect/provisional.py",
         "core/project/losses.py",
         "core/project/unskipped_ids.py",
         "core/cluster/access.py",

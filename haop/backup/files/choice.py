@@ -10,6 +10,7 @@ from itertools import pairwise, zip_longest
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.backup.layout import PROVISIONAL
 from haop.backup.repository import Repository, local_time
 from haop.model.lsn import Lsn
 from haop.model.text import elapsed_seconds
@@ -99,6 +100,8 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     if target.time:
         return at_time(snapshots, target.time.timestamp())
     if target == Target():
+        # The files beside other data belong to those data.
+        snapshots = [each for each in snapshots if (PROVISIONAL in each.tags) == backups.provisional] or snapshots
         if backups.ended:  # a later version of the database has the later files
             return at_time(snapshots, backups.ended.timestamp())
         followed = {each.tags.get(PREVIOUS) for each in snapshots}

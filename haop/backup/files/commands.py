@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from haop.backup.files import findings, mounts
-from haop.backup.files.database_backups import DatabaseBackups, are_snapshots_paused
+from haop.backup.files.database_backups import DatabaseBackups, have_other_data
 from haop.backup.files.emptied import Contents
 from haop.backup.files.protocol import Repair, Taken
 from haop.backup.files.records import Status
@@ -26,7 +26,6 @@ def take_snapshot(
         Degraded: the snapshot has failed or is not complete, or the repository is damaged or was not checked.
     """
     try:
-        _require_no_pause(databases)
         before = task.status.read()
         repairs = full and bool(before.damage) and _drop_damaged_data(task, operator)
         with operator.step("back up the application's files") as report:
@@ -54,7 +53,7 @@ def not_backed_up(cause: HaopError) -> Degraded:
 
 def prune(task: Task, databases: Sequence[DatabaseBackups], operator: Operator) -> int:
     """Remove the expired snapshots that no remaining backup needs, and return their number."""
-    if are_snapshots_paused(databases):
+    if have_other_data(databases):
         return 0
     with operator.step("remove expired snapshots of the files") as report:
         return task.prune(databases, report)
@@ -77,11 +76,6 @@ def acknowledge(store: StatusStore) -> tuple[Contents, ...]:
     if held:
         store.update(without_held)
     return held
-
-
-def _require_no_pause(databases: Sequence[DatabaseBackups]) -> None:
-    if are_snapshots_paused(databases):
-        raise HaopError("the database has other data than its backups", hint="haop explain other-data")
 
 
 def _drop_damaged_data(task: Task, operator: Operator) -> bool:

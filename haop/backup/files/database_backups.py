@@ -24,6 +24,6 @@ def wal_position(databases: Sequence[DatabaseBackups]) -> str:
     return databases[0].wal_position() if databases else ""
 
 
-def are_snapshots_paused(databases: Sequence[DatabaseBackups]) -> bool:
-    """Return whether a database has other data. The files then belong to those, and would not fit its backups."""
+def have_other_data(databases: Sequence[DatabaseBackups]) -> bool:
+    """Return whether a database has other data. The snapshots are then provisional, and none expires."""
     return any(database.has_other_data() for database in databases)

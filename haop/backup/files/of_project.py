@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from haop.application.compose_project import ComposeProject
 from haop.application.stack import Database, Stack
+from haop.application.stack_record import as_renamed
 from haop.backup.config import Archive, Offsite, archive_with_files
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.protocol import PAIRED, REHEARSAL
@@ -37,7 +38,7 @@ def task(project: Project, variables: Mapping[str, str]) -> Task | None:
     # The guard cannot read the project folder, so the stack comes from the selection, and not from `stack_of`.
     manifest = selection.manifest
     return Task(
-        stack=Stack(ComposeProject(**manifest.project), tuple(map(Database, manifest.databases))),
+        stack=Stack(as_renamed(ComposeProject(**manifest.project), project), tuple(map(Database, manifest.databases))),
         repository=repository(project, variables),
         selection=selection,
         archive=archive,

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from haop.backup.files.database_backups import DatabaseBackups, are_snapshots_paused
+from haop.backup.files.database_backups import DatabaseBackups, have_other_data
 from haop.backup.files.records import Status
 from haop.backup.files.retention import DAY
 from haop.backup.files.status import StatusStore
@@ -22,8 +22,13 @@ def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
     containers = task.containers()
     task.status.update(lambda status: replace(status, new_mounts=task.new_mounts(status, containers)))
     due = due_jobs(task, task.status.read(), versions(containers), time.time())
-    if not due or task.repository.is_busy() or are_snapshots_paused(databases):
+    was_provisional = task.status.read().is_paused
+    if not (due or was_provisional) or task.repository.is_busy():
         return
+    if have_other_data(databases):
+        due.discard(PRUNE)
+    elif was_provisional:  # No provisional snapshot is the latest of the data that the owner has chosen.
+        due.add(SNAPSHOT)
     if SNAPSHOT in due:
         with tolerated("the application's files were not backed up"):
             task.take_snapshot(databases, _ignore)

@@ -14,7 +14,7 @@ from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.application.stack import Listed, ObservedStack, Stack, mount_sources, service_of
 from haop.backup.config import Archive
 from haop.backup.files import deployed, emptied, mounts, retention
-from haop.backup.files.database_backups import DatabaseBackups, wal_position
+from haop.backup.files.database_backups import DatabaseBackups, have_other_data, wal_position
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
@@ -34,6 +34,7 @@ from haop.backup.files.protocol import (
 from haop.backup.files.records import Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
+from haop.backup.layout import PROVISIONAL
 from haop.clients.docker import file_workers, listing, volumes
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
@@ -89,6 +90,7 @@ class Task:
         while self.repository.is_busy():  # The manifest would be outdated after a long wait in the queue.
             report("wait for the job that is running")
             time.sleep(1)
+        provisional = {PROVISIONAL: "yes"} if have_other_data(databases) else {}
         began, before = time.time(), self.status.read()
         with self._recording(SNAPSHOT):
             observed = self.stack.observe()
@@ -99,7 +101,7 @@ class Task:
                 manifest=manifest,
                 skipped=tuple(map(snapshot_path, selection.private)),
                 excluded=tuple(self._excluded_patterns(manifest, selection)),
-                tags=self._snapshot_tags(name, wal_position(databases), before),
+                tags=self._snapshot_tags(name, wal_position(databases), before) | provisional,
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if has_same_paths and not rereads and before.taken_at < began else 0,
                 contents=before.contents,
@@ -116,7 +118,7 @@ class Task:
         wal_at_end = wal_position(databases)
         self.status.update(
             lambda status: replace(
-                _with_result(status, taken, ended),
+                _with_result(status, taken, ended, is_provisional=bool(provisional)),
                 taken_at=began,
                 has_stood_by=self.is_rehearsal,
                 wal_at_end=wal_at_end,
@@ -274,8 +276,8 @@ def mount_exists(docker: Docker, image: str, mount: Mount) -> bool:
     return volumes.exists(docker.client, mount.location)
 
 
-def _with_result(status: Status, taken: Taken, ended: float) -> Status:
-    return replace(
+def _with_result(status: Status, taken: Taken, ended: float, *, is_provisional: bool) -> Status:
+    result = replace(
         with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
         listed_at=taken.began,
         snapshot=taken.snapshot,
@@ -288,6 +290,8 @@ def _with_result(status: Status, taken: Taken, ended: float) -> Status:
         refuses_deletion=taken.refuses_deletion,
         damage=taken.check.damage or status.damage,
     )
+    # The first snapshot after the owner's choice is compared with the last one of the earlier data.
+    return replace(result, contents=status.contents, emptied=status.emptied) if is_provisional else result
 
 
 def _inspection(status: Status) -> Inspect:

@@ -280,7 +280,7 @@ def _accept_data(cluster: Cluster, terminal: Terminal, *, dry_run: bool, as_json
 
     why = command.other_data(cluster)
     text = (
-        f"the container has other data: {why}\nplan: back up these data from here on. The earlier backups are "
+        f"the container has other data: {why}\nplan: go on with these data and their backups. The earlier backups are "
         "set aside, "
         "and expire after backup.keep; until then haop copy restores them"
     )

@@ -71,7 +71,7 @@ def _lineage_text(lineage: Lineage, images: Images, *, offsite: bool) -> Iterato
     if not lineage.repository.backups:
         why = "; see why: haop logs --node offsite" if offsite else ""
         yield f"it has no complete backup, so nothing can be restored{why}"
-    elif lineage.repository.ended:
+    elif lineage.repository.ended or lineage.repository.provisional:
         image = images.get(lineage.repository.postgres or 0)
         yield f"to restore it: {copy_command(lineage, offsite=offsite, image=image)}"
 
@@ -80,6 +80,7 @@ def _document(repository: Repository) -> dict[str, object]:
     return {
         "postgres": repository.postgres,
         "set_aside": repository.ended and repository.ended.isoformat(),
+        "provisional": repository.provisional,
         "backups": [
             {
                 "id": each.id,

@@ -15,6 +15,7 @@ from haop.core.state.record import Damaged
 from haop.core.state.records import pairing
 from haop.core.state.records.configuration import APPLIED_CONFIGURATION, PLACEMENT, Placement
 from haop.core.state.records.directory import CLUSTER_NAME
+from haop.core.state.records.rename import RENAME, present_name
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.migration.readers import layouts
@@ -105,6 +106,8 @@ def with_rebuilt_spec(project: Project) -> Project:
                 spec = _build_spec(
                     path, command_only_keys.merge_into_applied(document, _parse_toml(path, desired)), project.placement
                 )
+    if spec.container:
+        spec = replace(spec, container=present_name(spec.container, RENAME.read_if_intact(project)))
     stage = pairing.stage_of(project.records)
     if stage and stage.has_one_node:
         spec = spec.as_follower()

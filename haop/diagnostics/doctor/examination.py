@@ -49,6 +49,7 @@ OF_ANY_SERVER = {
     "password-differs", "program-missing", "record-damaged", "refuses-haop", "role-hindered", "role-missing",
     "secrets-exposed", "secrets-readable", "slot-growing", "port-blocked", "transaction-id-age", "up-refused",
     "backups-exposed",
+    "provisional-backup",
 }  # fmt: skip
 
 

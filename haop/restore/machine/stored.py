@@ -6,12 +6,13 @@ from itertools import count
 from pathlib import PurePosixPath
 
 from haop.backup import choice, repository
+from haop.backup.config import archive_with_files
 from haop.backup.repository import Lineage
 from haop.backup.service import as_of
 from haop.backup.store.access import StoreAccess
 from haop.backup.store.client import StoreClient
 from haop.core.operations.other_machine import parse_spec
-from haop.core.project import CONFIG, ENV, applied
+from haop.core.project import CONFIG, ENV, applied, toml_text
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
@@ -63,6 +64,8 @@ def read(
         raise Refused(f"{access.url} has no backups", hint="check the URL: it must end with the project's own folder")
     candidates = repository.active_lineages(found)
     lineage = lineages.choose(found, source.lineage, operator, candidates=candidates)
+    for warning in () if source.lineage else lineages.later_provisional(found, lineage, is_in_store=True):
+        operator.warn(warning)
     try:
         route = choice.find_route(lineage.repository, source.target, SYSTEM_CLOCK.now())
     except Refused as error:  # its hint names commands that need a project
@@ -73,6 +76,7 @@ def read(
         raise Refused(problem, hint="; ".join(_contents(each) for each in found))
     with operator.step("read the configuration"):
         versions = (_unpack(run("configuration", lineage.name, str(skipped))) for skipped in count())
+        versions = (_with_provisional_version(files, lineage) for files in versions)
         files = next(each for each in versions if not _is_of_other_version(each, lineage))
     is_chosen = not source.lineage and len(candidates) > 1
     return StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
@@ -83,6 +87,17 @@ def _contents(lineage: Lineage) -> str:
     names = [each.id for each in content.backups if content.is_standalone(each)] + [p.name for p in content.points]
     parts = [*map(str, content.ranges), *(f"--to-name {name}" for name in dict.fromkeys(names))]
     return f"--line {lineage.name} has {', '.join(parts) or 'no complete backup'}"
+
+
+def _with_provisional_version(files: applied.Files, lineage: Lineage) -> applied.Files:
+    """Return the configuration with the version of a provisional lineage, as `haop protect --accept-data` would.
+
+    Only a snapshot has the Compose files that run this version.
+    """
+    content, config = lineage.repository, files.get(CONFIG, b"").decode()
+    if not (content.provisional and content.postgres and config and archive_with_files(parse_spec(config).sidecars)):
+        return files
+    return {**files, CONFIG: toml_text.with_key(config, "cluster", "postgres", content.postgres).encode()}
 
 
 def _is_of_other_version(files: applied.Files, lineage: Lineage) -> bool:

@@ -11,11 +11,12 @@ from haop.backup.config import Archive
 from haop.clients.docker import listing, swarm
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.daemon import Docker
-from haop.clients.docker.engine import translate_errors
+from haop.clients.docker.engine import run_inside, translate_errors
 from haop.core.project import Project
+from haop.core.state.records.rename import RENAME, present_name
 from haop.errors import HaopError, Refused
 from haop.model.authentication import ADMIN
-from haop.model.config.container import NODE
+from haop.model.config.container import NODE, ContainerSpec
 from haop.model.service import Endpoint
 from haop.model.settings import libpq_options, superuser_settings
 from haop.steps.protect.records import ORIGIN
@@ -23,6 +24,8 @@ from haop.steps.protect.records import ORIGIN
 _LABEL = "com.docker.compose"
 _PROBE_SECONDS = 2.0
 _BOOT_ID, _NAMESPACE = "/proc/sys/kernel/random/boot_id", "/proc/self/ns/net"  # two kernels number namespaces alike
+# The device, the inode and the birth of a file that PostgreSQL never replaces, and the system identifier in it.
+_IDENTIFY_FILES = 'cd "$PGDATA/global" && stat -c "%d %i %W" pg_control && od -An -N8 -tx1 pg_control'
 # The user's synchronous standby may be away.
 _SESSION = {
     "PGOPTIONS": libpq_options(
@@ -45,6 +48,12 @@ class WithUsersContainer(Containers):
         self._ids.pop(NODE, None)  # another container may have got its name, while the former still exists
         return super().inspect(service)
 
+    @property
+    def wanted(self) -> ContainerSpec:
+        """The present name of the user's container."""
+        assert self._haop_project.spec.container
+        return present_name(self._haop_project.spec.container, RENAME.read_if_intact(self._haop_project))
+
     def has_foreign_log(self, service: str) -> bool:
         return service == NODE
 
@@ -55,14 +64,11 @@ class WithUsersContainer(Containers):
         if len(listed) > 1:  # Compose creates the next container before it removes the last
             listed = listing.running(self.client, listed) or listed[:1]
         if len(listed) > 1:
-            raise Refused(
-                f"{self._haop_project.spec.container} has several running containers", hint="stop all but one"
-            )
+            raise Refused(f"{self.wanted} has several running containers", hint="stop all but one")
         return listed[0]["Id"] if listed else None
 
     def _candidates(self) -> list[listing.Entry]:
-        wanted = self._haop_project.spec.container
-        assert wanted
+        wanted = self.wanted
         if wanted.name:
             listed = self.client.containers(all=True, filters={"name": wanted.name})
             return [each for each in listed if f"/{wanted.name}" in each["Names"] and not swarm.is_ended_task(each)]
@@ -105,6 +111,25 @@ class ContainerClient:
     def shell(self, script: str, **variables: str) -> str:
         """Run a shell script as the server's user, and return its output."""
         return self.docker.shell(self.container.id, script, self.container.server_user, variables).strip()
+
+
+def name_of(entry: listing.Entry) -> ContainerSpec | None:
+    """Return how to find a listed container again; None for one of `docker compose run`."""
+    project, service, oneoff = (entry["Labels"].get(f"{_LABEL}.{key}") for key in ("project", "service", "oneoff"))
+    if oneoff == "True":
+        return None
+    is_service = project and service and oneoff  # An image that Compose has built has the first two labels.
+    return ContainerSpec(project=project, service=service) if is_service else ContainerSpec(name=entry["Names"][0][1:])
+
+
+def identify_files(containers: Containers, found: Mapping[str, Any]) -> str:
+    """Return a text that only the very data directory of a running container has: no copy, and no later one."""
+    with translate_errors("read the data directory"):
+        user = found["Config"]["User"] or "0"
+        done = run_inside(containers.client, found["Id"], ("sh", "-c", _IDENTIFY_FILES), user=user)
+    if done.code:
+        raise HaopError(f"the data directory of {found['Name'].lstrip('/')} cannot be read: {done.err.strip()}")
+    return " ".join(done.out.split())
 
 
 def variable(found: Mapping[str, Any], name: str) -> str:

@@ -1,6 +1,7 @@
 """The steps of `haop protect`, `haop protect --accept-data` and `haop protect --undo`."""
 
 import json
+import os
 import shutil
 from contextlib import suppress
 from dataclasses import asdict
@@ -36,6 +37,7 @@ from haop.core.project import (
 )
 from haop.core.project.audit import audited, record
 from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.rename import RENAME, present_name
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
 from haop.model.hint import only_up
@@ -47,7 +49,7 @@ from haop.steps.protect import setup
 from haop.steps.protect.client import ContainerClient
 from haop.steps.protect.conversion import SUPERUSER_KEY, chosen_passwords
 from haop.steps.protect.plan import Plan, selector
-from haop.steps.protect.records import Verdict
+from haop.steps.protect.records import EXAMINATION, Verdict
 from haop.steps.protect.runtime import ContainerRuntime
 from haop.steps.protect.server import is_running
 from haop.system.programs import defer_signals
@@ -112,12 +114,15 @@ def _has_only_backups_of_cluster(cluster: Cluster) -> bool:
 def directed_at(cluster: Cluster, found: OldContainer) -> Cluster:
     """Return the project with this container in `haop.toml`. Refuses while the one that it names still exists."""
     spec = cluster.project.spec
-    if spec.container == selector(found):
+    rename = RENAME.read_if_intact(cluster.project)
+    if spec.container == selector(found) and not rename:
         return cluster
     if (present := runtime_of(cluster).server.inspect()) and present["Id"] != found.id:
         raise Refused(
             f"{cluster.project.root} protects {spec.container}", hint="choose a name for a second project: --name"
         )
+    if rename and present_name(selector(found), rename) != selector(found):  # The stack has a former name again.
+        RENAME.remove(cluster.project)
     keys = asdict(selector(found)).items()
     edits = [partial(toml_text.with_key, table=TABLE, key=key, value=value) for key, value in keys]
     return cluster.edited(*(Edit(CONFIG, edit) for edit in edits))
@@ -129,18 +134,21 @@ def other_data(cluster: Cluster) -> str | None:
     Raises:
         Refused: that is unknown.
     """
-    runtime, archive = runtime_of(cluster), BackupService.of(cluster, running=False).archive
+    runtime = runtime_of(cluster)
     require_running(cluster)
-    with suppress(OSError):
-        if Path(archive.repository, SWITCHING).exists():
-            return "an earlier call was interrupted"
+    if _is_switching(cluster):
+        return "an earlier call was interrupted"
     if (examined := runtime.server.examine(again=True)).verdict is Verdict.UNKNOWN:
         raise Refused(f"haop cannot compare the data with the backups: {examined.why}", hint=only_up())
     return examined.why if examined.has_other_data else None
 
 
+def _is_switching(cluster: Cluster) -> bool:
+    return os.path.exists(Path(BackupService.of(cluster, running=False).archive.repository, SWITCHING))  # noqa: PTH110 - it never raises
+
+
 def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    """Set the existing backups aside in the repository, and begin those of the container's present data."""
+    """Set the existing backups aside in the repository, and go on with the provisional ones of the present data."""
     runtime = runtime_of(cluster)
     folder.require_mounted(cluster)  # another major version is found without the repository
     inside = runtime.server.client()
@@ -151,6 +159,9 @@ def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.A
         )
     facts = setup.ServerFacts.read(inside)
     setup.require_possible(facts, inside.container.name)
+    if not _is_switching(cluster) and runtime.stack.is_running(Archive.name):  # The guard may not have seen these data.
+        with suppress(Refused), concise_errors():  # The script of an earlier release has no provisional backups.
+            runtime.server.backup_script("use_provisional", runtime.server.provisional_lineage()[0])
     with audited(cluster.project, "protect --accept-data", node=NODE), defer_signals():
         for name in (Offsite.name, Archive.name):
             runtime.stop(name)
@@ -159,6 +170,7 @@ def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.A
             service = BackupService.of(cluster, running=False)
             for _line in service.run_isolated(("switch", facts.system, "anew"), lambda _: None, node=service.name):
                 pass
+        EXAMINATION.remove(cluster.project)  # Its verdict would take a gap in the accepted backups for an old copy.
     return resume(Cluster.of(cluster.project), progress)
 
 

@@ -22,6 +22,7 @@ from haop.steps.protect.records import SWAP, Verdict
 from haop.steps.protect.runtime import ContainerRuntime
 from haop.steps.protect.server import is_running
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _START_SECONDS, _RECONNECT_SECONDS = 20.0, 8.0
@@ -53,7 +54,13 @@ class ObservingEngine(Nodes):
 
     def findings(self, status: ClusterStatus) -> Iterator[Finding]:
         """Yield what keeps a running backup service from protecting a server that answers."""
-        if not status.primary or self.runtime.state(Archive.name).state is not State.RUNNING:
+        has_other_data = status.node(NODE).service.other_data
+        if not (status.primary or has_other_data) or self.runtime.state(Archive.name).state is not State.RUNNING:
+            return
+        if has_other_data:
+            from haop.steps.protect import provisional  # noqa: PLC0415 - `haop status` mostly needs none of it
+
+            yield from provisional.findings(self._server)
             return
         if (examined := self._server.examine()).verdict is Verdict.UNKNOWN:
             yield not_examined("whether the container has the data of the backups", examined.why)
@@ -84,8 +91,8 @@ class ObservingEngine(Nodes):
         accept_loss: bool = False,
         before_clones: Callable[[], None] | None = None,
     ) -> str:
-        """Start haop's services, and set the server up for them if it has the data of the backups."""
-        from haop.steps.protect import setup, swap  # noqa: PLC0415 - `haop status` needs neither
+        """Start haop's services, and set the server up for them. Other data get provisional backups."""
+        from haop.steps.protect import provisional, setup, swap  # noqa: PLC0415 - `haop status` needs none of them
 
         if SWAP.exists(self.project):
             with progress.step("end the interrupted restore"):
@@ -103,6 +110,9 @@ class ObservingEngine(Nodes):
                 setup.add(self._server.client(), self.secrets)
                 if not self.observe().sender(ARCHIVE):  # it gets no address before its roles exist
                     self._server.examine(again=True)
+        elif self._server.examine().has_other_data:
+            with tolerated("the other data are not backed up"), progress.step("begin the backups of the other data"):
+                provisional.start(self._server, self.secrets, self.spec.postgres)
         return f"started {', '.join(started)}" if started else "nothing to start"
 
     def _is_examined(self) -> bool:

@@ -16,8 +16,8 @@ from haop.guard import failed_services, process
 from haop.guard.lifetime import Lifetime
 from haop.guard.problems import Problems, describe_error, run_supervised
 from haop.model.settings import ARCHIVE
-from haop.steps.protect import setup
-from haop.steps.protect.records import Verdict
+from haop.steps.protect import provisional, renames, setup
+from haop.steps.protect.records import NOT_RUNNING, Examination, Verdict
 from haop.steps.protect.runtime import ContainerRuntime
 from haop.system.clock import scaled
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 _LOOK_SECONDS, _SESSION_SECONDS = 2.0, 30.0
 _RESUBSCRIBE_SECONDS = 30.0
+_SEARCH_SECONDS = 5.0  # The guard looks this often for a renamed container, while the protected one does not run.
 _LATE_SAMPLE = 1.2  # intervals; a refresh of the monitoring begins some seconds after it is due
 
 
@@ -69,7 +70,9 @@ class _ContainerWatch:
     def __init__(self, cluster: Cluster, until: threading.Event) -> None:
         assert isinstance(cluster.runtime, ContainerRuntime)
         self._cluster, self._server, self._until = cluster, cluster.runtime.server, until
-        self._start_with_rules = ""
+        self._start_with_rules = self._start_with_backups = self._start_with_provisional = ""
+        self._next_search = self._next_attempt = 0.0
+        self._attempts = 0
         self.sampler: Sampler | None = None  # of the monitoring, whose sessions save those of this class
 
     def follow_events(self) -> None:
@@ -86,10 +89,33 @@ class _ContainerWatch:
                 with suppress(HaopError):  # it has stopped again; the status reports rules that stay away
                     setup.restore_rules(self._server.client())
                     self._start_with_rules = examined.of
+            self._back_up_other_data(examined)
+            if examined.why == NOT_RUNNING and time.monotonic() > self._next_search:
+                self._next_search = time.monotonic() + _SEARCH_SECONDS
+                if renames.follow(self._cluster.project, self._server.containers):
+                    self._server.examine(again=True)
             if self._until.wait(_LOOK_SECONDS):
                 return
         if not self._cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
             self._server.examine(again=True)
+
+    def _back_up_other_data(self, examined: Examination) -> None:
+        """Run the provisional backups for as long as the container runs on other data, and no longer."""
+        containers, now = self._server.containers, time.monotonic()
+        is_new_start = examined.of != self._start_with_backups
+        if not examined.has_other_data:
+            if is_new_start:  # Another container may get the server's address.
+                provisional.stop(containers)
+                self._start_with_backups = examined.of
+            self._next_attempt, self._attempts = 0.0, 0
+        elif is_new_start or now > self._next_attempt:
+            self._attempts = 1 if is_new_start else self._attempts + 1
+            self._start_with_backups = examined.of
+            self._next_attempt = now + min(_LOOK_SECONDS * self._attempts, _SESSION_SECONDS)
+            if examined.of != self._start_with_provisional or not provisional.runs(containers):
+                with suppress(HaopError):  # The image may still run its init scripts; the status reports what stays.
+                    provisional.start(self._server, self._cluster.secrets, self._cluster.project.spec.postgres)
+                    self._start_with_provisional = examined.of
 
     def sample_trends(self) -> None:
         """Store a sample of the trends, unless the monitoring does."""

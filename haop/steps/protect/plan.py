@@ -115,11 +115,14 @@ def project_folder(found: OldContainer, base: Path, name: str | None, backup: st
 def _may_be_renamed(folder: Path, found: OldContainer, base: Path, backup: str | None) -> bool:
     """Return whether a project's container is gone, and may be this one with another name or Compose project."""
     cluster = Cluster.of(loading.load(folder))
-    wanted = cluster.project.spec.container
+    wanted, present = cluster.project.spec.container, cluster.runtime.containers(NODE).inspect(NODE)
+    if present:
+        return bool(present["Id"] == found.id)
+    state = cluster.runtime.state(NODE)
     return (
         bool(wanted and wanted.service == selector(found).service)
         and is_repository(BackupService.of(cluster, running=False).archive.repository, base, backup)
-        and cluster.runtime.state(NODE).state is State.ABSENT
+        and (state.state is State.ABSENT or bool(state.left_volume and state.left_volume.container))
     )
 
 

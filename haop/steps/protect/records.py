@@ -7,6 +7,8 @@ from typing import Any
 from haop.core.state.record import Deleted, Record
 from haop.model.hint import only_up
 
+NOT_RUNNING = "it does not run"  # the reason of an `Examination`
+
 
 class Verdict(StrEnum):
     """Whose data the container has."""
@@ -44,6 +46,23 @@ class Origin:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Sighting:
+    """A container that has run on certain files."""
+
+    files: str  # see `client.identify_files`
+    volume: str | None  # or a folder; it has the data directory
+    project: str | None  # of Compose
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sightings:
+    """Where the data of the backups were last seen, and where the container's last data were."""
+
+    own: Sighting | None = None
+    last: Sighting | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Definition:
     """What a new machine needs to know about the container; the content of `PROTECTED_CONTAINER`."""
 
@@ -71,6 +90,9 @@ EXAMINATION = Record(
     deleted=Deleted.WITH_DATA,
 )
 ORIGIN = Record("container-origin.json", Origin, about="The Compose service of a protected container.")
+SIGHTINGS = Record(
+    "container-files.json", Sightings, about="The volume and the files by which haop knows a renamed container."
+)
 SWAP = Record(
     "container-swap.json",
     Swap,

@@ -13,7 +13,7 @@ from haop.clients.docker import helpers, images, swarm, volumes
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import Project, Secrets
-from haop.core.runtimes.base import Step
+from haop.core.runtimes.base import STOP_SECONDS, Step
 from haop.core.runtimes.compose import bundle, logs, scripts
 from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import HaopError, Refused
@@ -24,7 +24,7 @@ from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
 from haop.model.hint import Hint
 from haop.model.service import DiskFacts, Endpoint, Job, Service, ServiceState, State
-from haop.steps.protect import client
+from haop.steps.protect import client, renames
 from haop.steps.protect.records import ORIGIN, Verdict
 from haop.steps.protect.server import ProtectedServer, is_running
 
@@ -71,17 +71,23 @@ class ContainerRuntime(ComposeRuntime):
         if not (found := self.server.inspect()):
             origin = ORIGIN.read_if_intact(self.stack.project)
             has_data = origin and origin.volume and volumes.exists(self.stack.containers.client, origin.volume)
-            return ServiceState(State.STOPPED, remark=NO_CONTAINER) if has_data else ServiceState(State.ABSENT)
+            left = renames.left_volume(self.stack.project, self.server.containers, None)
+            if has_data:
+                return ServiceState(State.STOPPED, remark=NO_CONTAINER, left_volume=left)
+            return ServiceState(State.ABSENT)
         if found["State"]["Paused"]:
             return ServiceState(State.PAUSED, image=self._image(found))
         if not is_running(found):
             return logs.stopped_state(found["State"], self._image(found))
-        examined = self.server.examine()
+        examined, project = self.server.examine(), self.stack.project
         return ServiceState(
             State.RUNNING,
             image=self._image(found),
             other_data=examined.why if examined.has_other_data else None,
             other_version=examined.other_version,
+            left_volume=renames.left_volume(project, self.server.containers, found)
+            if examined.has_other_data
+            else None,
         )
 
     def disk(self, name: str) -> DiskFacts | Gap:
@@ -226,7 +232,18 @@ class ContainerRuntime(ComposeRuntime):
             listed = self.stack.containers.client.volumes(filters={"name": self.old_data_prefix})["Volumes"] or ()
         return sorted(each["Name"] for each in listed if each["Name"].startswith(self.old_data_prefix))
 
+    def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
+        super().stop(name, seconds=seconds)
+        if name == Archive.name:  # The provisional backups end with it, and hold its volumes until they are removed.
+            self._remove_provisional()
+
+    def _remove_provisional(self) -> None:
+        from haop.steps.protect import provisional  # noqa: PLC0415 - `haop status` mostly needs none of it
+
+        provisional.stop(self.stack.containers)
+
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
+        self._remove_provisional()
         super().down(volumes=volumes, report=report)
         self.stack.containers.remove_network(self._spec.name)  # also if its last service has left haop.toml
         helpers.remove_volume(self.stack.containers, self.staging_volume)

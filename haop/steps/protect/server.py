@@ -1,28 +1,40 @@
 """Examines the server of the user's container after each start, and tells the backup service where it is.
 
 The guard does that within seconds, and so does every command that looks at the container. Until then the backup service
-receives nothing, so other data never reach the repository.
+receives nothing, so other data never reach its backups; `provisional.py` backs those up.
 """
 
 import json
 import math
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
 from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
+from haop.backup.service import concise_errors
 from haop.clients.postgres.connection import query
 from haop.core.project import Project, Secrets
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
+from haop.model.service import Endpoint
 from haop.steps.protect import client, lineage
 from haop.steps.protect.client import ContainerClient, WithUsersContainer
 from haop.steps.protect.lineage import ServerWal, WalEnd
-from haop.steps.protect.records import EXAMINATION, ORIGIN, Examination, Origin, Verdict
+from haop.steps.protect.records import (
+    EXAMINATION,
+    NOT_RUNNING,
+    ORIGIN,
+    SIGHTINGS,
+    Examination,
+    Origin,
+    Sighting,
+    Sightings,
+    Verdict,
+)
 from haop.system.clock import SYSTEM_CLOCK
 
 _MAX_RETRY_SECONDS = 20.0
@@ -54,8 +66,7 @@ class ProtectedServer:
         """
         from haop.clients.docker.changes import container_changes  # noqa: PLC0415 - only the guard needs it
 
-        wanted = self._project.spec.container
-        assert wanted
+        wanted = self.containers.wanted
         names = {self._project.spec.name, wanted.name, wanted.project}  # also of containers that do not exist yet
         try:
             for words in container_changes(until):
@@ -108,8 +119,40 @@ class ProtectedServer:
                 self._store(stored)
             return self._last
 
+    def provisional_lineage(self) -> tuple[str, ServerWal]:
+        """Return the provisional lineage that the running server continues, or a new name; and the server's answer."""
+        server = self._ask(WalEnd())
+        new = f"{server.system}-{int(float(server.started))}"
+        names = self._provisional_names(server)
+        return new if new in names else self._continued_lineage(names) or new, server
+
+    def address_for_archive(self, found: Mapping[str, Any], server: ServerWal) -> tuple[str, ...]:
+        """Return the arguments of `backup.sh server`. Raises `HaopError` if there is no route."""
+        if not (routes := client.routes(self.containers, found, server.port, is_local=self._is_local)):
+            raise HaopError("haop cannot reach its port")
+        return _address(found, routes[1], server)
+
+    def backup_script(self, *arguments: str) -> str:
+        """Run a short command of `backup.sh` in the backup service, and return its output."""
+        return self.containers.execute(Archive.name, "timeout", "20", "sh", "/etc/haop/backup.sh", *arguments)
+
+    def _provisional_names(self, server: ServerWal) -> list[str]:
+        with suppress(Refused), concise_errors():  # Until `haop up`, the script may be of a release that has none.
+            names = self.backup_script("provisional_histories").split()
+            return sorted((name for name in names if name.startswith(f"{server.system}-")), reverse=True)
+        return []
+
+    def _continued_lineage(self, names: Sequence[str]) -> str | None:
+        """Return the first of these provisional lineages whose last WAL the server has. A gap would prove nothing."""
+        for name in names:
+            end = WalEnd.parse(self.backup_script("in", f"former/{name}", "wal_end"))
+            server = self._ask(end)
+            if server.content is not None and lineage.judge(end, server, server.major, Verdict.OLDER)[0] is Verdict.OWN:
+                return name
+        return None
+
     def _examine(self, found: Mapping[str, Any] | None, stored: Examination, *, has_archive: bool) -> Examination:
-        result = Examination(why="it does not run")
+        result = Examination(why=NOT_RUNNING)
         try:
             if not (found and is_running(found)):
                 # Another container may get its address. A paused one keeps it.
@@ -119,8 +162,11 @@ class ProtectedServer:
             if guess := client.routes(self.containers, found, stored.port or 5432, is_local=self._is_local):
                 result = replace(result, host=guess[0].host, port=guess[0].port)
             end, problem = self._wal_end() if has_archive else (WalEnd(), "the backup service does not run")
-            server = self._ask(found, end)
-            verdict, why = lineage.judge(end, server, self._project.spec.postgres, self._last_verdict(stored))
+            server, before = self._ask(end), self._last_verdict(stored)
+            if lineage.unproven_gap(end, server) and self._continued_lineage(self._provisional_names(server)):
+                before = Verdict.OLDER  # An old copy has returned after yet other data.
+            verdict, why = lineage.judge(end, server, self._project.spec.postgres, before)
+            self._remember(found, is_own=verdict is Verdict.OWN and not problem)
             if problem and stored.has_other_data and stored.of.startswith(_start_of(found)):
                 return stored
             if verdict is not Verdict.OWN:
@@ -131,7 +177,7 @@ class ProtectedServer:
                 return replace(result, why="haop cannot reach its port")
             result = Examination(host=routes[0].host, port=routes[0].port, why=problem)
             if not problem:
-                address = routes[1].host, str(routes[1].port), server.started, _sender_timeout(found)
+                address = _address(found, routes[1], server)
                 self._tell_archive(*address if server.has_roles else ())  # failed logins would fill the server's log
                 result = replace(result, verdict=verdict, gap=lineage.unproven_gap(end, server))
         except HaopError as error:
@@ -153,31 +199,33 @@ class ProtectedServer:
     def _is_local(self) -> bool:
         return not self._project.placement.no_home
 
-    def _ask(self, found: Mapping[str, Any], end: WalEnd) -> ServerWal:
-        inside = self.client()
-        if (old := inside.container).project and old.service:
-            data = DataDirectory.of_container(found)
-            with suppress(OSError):  # only a renamed or removed container needs it
-                ORIGIN.write(
-                    self._project,
-                    Origin(project=asdict(old.project), service=old.service, volume=data.volume if data else None),
-                )
+    def _remember(self, found: Mapping[str, Any], *, is_own: bool) -> None:
+        """Record the container's service and its files."""
+        with suppress(HaopError, OSError):  # Only a renamed or removed container needs them.
+            old, data = self.client().container, DataDirectory.of_container(found)
+            volume = data.volume if data else None
+            if old.project and old.service:
+                ORIGIN.write(self._project, Origin(project=asdict(old.project), service=old.service, volume=volume))
+            files = client.identify_files(self.containers, found)
+            last = Sighting(files=files, volume=volume, project=self.containers.wanted.project)
+            before = SIGHTINGS.read_if_intact(self._project) or Sightings()
+            if (sightings := Sightings(own=last if is_own else before.own, last=last)) != before:
+                SIGHTINGS.write(self._project, sightings)
+
+    def _ask(self, end: WalEnd) -> ServerWal:
         variables = f"\\set segment '{end.segment}'\n\\set offset {end.offset}\n\\set length {len(end.content)}\n"
-        return ServerWal(**json.loads(inside.sql(variables + query("steps/protect/wal"))))
+        return ServerWal(**json.loads(self.client().sql(variables + query("steps/protect/wal"))))
 
     def _wal_end(self) -> tuple[WalEnd, str]:
         """Return the end of the archived WAL, or why it cannot be read."""
         try:
-            return WalEnd.parse(self._backup_script("wal_end")), ""
+            return WalEnd.parse(self.backup_script("wal_end")), ""
         except (HaopError, ValueError) as error:
             return WalEnd(), f"the repository cannot be read: {error}"
 
     def _tell_archive(self, *server: str, has_archive: bool = True) -> None:
         if has_archive:
-            self._backup_script("server", *server)
-
-    def _backup_script(self, *arguments: str) -> str:
-        return self.containers.execute(Archive.name, "timeout", "20", "sh", "/etc/haop/backup.sh", *arguments)
+            self.backup_script("server", *server)
 
     def _store(self, before: Examination) -> None:
         with suppress(OSError):  # with a full disk, the examination is repeated
@@ -192,6 +240,10 @@ class ProtectedServer:
 def is_running(found: Mapping[str, Any] | None) -> bool:
     """Return whether programs can be run in an inspected container."""
     return bool(found and found["State"]["Status"] == "running")
+
+
+def _address(found: Mapping[str, Any], route: Endpoint, server: ServerWal) -> tuple[str, ...]:
+    return route.host, str(route.port), server.started, _sender_timeout(found)
 
 
 def _start_of(found: Mapping[str, Any] | None) -> str:

@@ -130,3 +130,17 @@ def test_mounts_go_where_compose_will_look_for_them():
     manifest = Manifest(project={}, project_name=PROJECT, database="db", user=0, group=0, mounts=mounts)
     found = restore.places(manifest, ComposeLocation("/new/b", "b"))
     assert [each.location for each in found] == ["/new/b", "/old/a/fixed", "/new/up", "b_media", "shared"]
+
+
+@pytest.mark.parametrize(
+    ("backups", "later", "chosen"),
+    [
+        pytest.param(Repository(), (), "a100", id="the earlier data"),
+        pytest.param(Repository(provisional=True), (), "a200", id="the other data"),
+        pytest.param(Repository(), (snapshot(300),), "a300", id="accepted data"),
+        pytest.param(Repository(ended=datetime.fromtimestamp(250, UTC)), (snapshot(300),), "a100", id="set aside"),
+    ],
+)
+def test_latest_snapshot_is_provisional_only_for_provisional_backups(backups, later, chosen):
+    snapshots = [snapshot(100), snapshot(200, provisional="yes", previous="a100"), *later]
+    assert choice.for_target(snapshots, Target(), backups, datetime.fromtimestamp(400, UTC)).snapshot.id == chosen

@@ -155,7 +155,7 @@ def test_last_full_snapshot_of_a_renamed_volume_stays_until_the_loss_is_acknowle
     assert (stack.problems(0), expire(backups=1)) == ([], False)
 
 
-def test_snapshots_pause_while_the_database_has_other_data(stack):
+def test_latest_snapshot_is_that_of_the_earlier_data_while_the_database_has_other_data(stack):
     configure(stack, keep="7d", files_every="5s")
     stack.await_archive()
     stack.docker("compose", "--project-name", stack.name, "down")
@@ -167,13 +167,14 @@ def test_snapshots_pause_while_the_database_has_other_data(stack):
     upload(stack, "/state/media/of-the-empty-database.png", "wrong")
     before = snapshots(stack)
 
-    stack.run("sleep", "25")  # three looks of the guard
-    stack.docker("stop", stack.container)
-    stack.run("sleep", "17")
+    def has_upload():
+        return "of-the-empty-database.png" in restic(stack, "ls", "latest")
 
-    assert snapshots(stack) == before
-    stack.docker("start", stack.container)
-    stack.await_server()
+    wait_until(has_upload, deadline=120, pause=2, waiting_for="a provisional snapshot")
+
+    stack.haop("restore", "file", "../state/media/of-the-empty-database.png", "--latest", code=2)
+    assert before <= snapshots(stack)
+    before = snapshots(stack)
     stack.haop("restore", "cluster", "--latest", "--yes", code=None)
     wait_until(lambda: snapshots(stack) - before, deadline=120, pause=1, waiting_for="the next snapshot")
     assert (stack.orders(), (stack.base / "state/media/invoice.pdf").read_text()) == (1000, "paid")

@@ -43,14 +43,6 @@ class ProtectedTwin(Twin):
             assert self.rows() == []
             self.remedy(ProtectedDifference.OTHER_DATA, "restore cluster --latest")
 
-    def follow_renamed_project(self) -> None:
-        """Follow the hint of `haop status`: with another name and data path, the stack might be a copy for staging."""
-        self.eventually("sql 'SELECT 1'")
-        self.restore_haops_folder()
-        assert "haop protect" in (said := self.attempt("haop status").stdout), said
-        self.exceptions.append("haop protect db")
-        self.run("haop protect db --yes")
-
     def _prepare_remedy(self, difference: Row, command: str) -> int:
         """Wait until the guard has found the other data; `haop status` must then name the command."""
         self.eventually("""grep -rE --include container.json '"(older|foreign)"' /var/lib/haop""")

@@ -164,8 +164,6 @@ def rename(twin: Twin) -> None:
             twin.eventually("compose logs db | grep 'run haop up'")
     twin.remedy(Difference.RENAMED, "up")
     twin.run(UP)
-    if twin.stack.data == "bind" and isinstance(twin, ProtectedTwin):
-        twin.follow_renamed_project()
 
 
 def second_project(twin: Twin) -> None:

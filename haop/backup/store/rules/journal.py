@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, Self
 
 BATCH_SIZE = 360
-_ENTRY = re.compile(r"(\d{6})-(\d{10})-([0-9a-f]{8})-(production|rehearsal)(?:-([0-9A-F]{24})-(\d+)\.gz$)?")
+_ENTRY = re.compile(r"(\d{6})-(\d{10})-([0-9a-f]{8})-(production|rehearsal|provisional)(?:-([0-9A-F]{24})-(\d+)\.gz$)?")
 _FEW_ENTRIES = 3
 
 

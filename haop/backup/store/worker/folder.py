@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO
 
-from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING
+from haop.backup.layout import FETCHING, IDENTIFIER, OTHER_DATA, SWITCHING
 from haop.backup.repository import Backup, parse_backup
 from haop.backup.store.rules.objects import WRITER, uncompressed
 
@@ -83,6 +83,13 @@ class Folder:
     def is_ready(self) -> bool:
         """Whether a cluster uses the folder as its repository."""
         return self.has(IDENTIFIER) and not self.has(FETCHING) and not self.has(SWITCHING)
+
+    def provisional(self) -> Folder | None:
+        """Return the provisional history that is being written, if there is one."""
+        top, name = self.path / "former", self.text(OTHER_DATA)
+        if not re.fullmatch(r"[0-9]+-[0-9]+", name) or top.is_symlink() or (top / name).is_symlink():
+            return None
+        return Folder(top / name)
 
     @property
     def segment_bytes(self) -> int:

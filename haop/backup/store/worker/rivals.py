@@ -44,8 +44,9 @@ class Rivals:
 
     def _look_for_lineages(self) -> list[str]:
         session = self._session
+        names = journals.lineage_names(session.rclone)  # This comes first: a lineage is recorded after its start.
         own = {session.lineage, *_former_lineages(session.folder)}
-        others = [name for name in journals.lineage_names(session.rclone) if name not in own]
+        others = [name for name in names if name not in own]
         for name in others:
             if name in self._batches:
                 continue

@@ -5,6 +5,7 @@ import shutil
 import signal
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
@@ -29,6 +30,7 @@ from haop.system.clock import SYSTEM_CLOCK
 
 _ROUND_SECONDS = 60
 _MOUNT_SECONDS = 30
+_LOOK_SECONDS = 5
 _NOT_MOUNTED = 72  # haop knows this exit code.
 _FAILURES_FOR_A_MINUTE = 5  # With so many, `retry_seconds` gives the urgent tasks about a minute.
 
@@ -50,8 +52,7 @@ def serve(settings: Settings) -> int:
     shutil.rmtree(settings.state, ignore_errors=True)
     settings.state.mkdir(parents=True, exist_ok=True)
     rclone = Rclone.connect(settings.store, key_file=settings.secrets / "key", work=settings.state)
-    uploads = threading.Thread(target=_upload_forever, args=(settings, rclone, running), daemon=True)
-    uploads.start()
+    uploads = _thread(_upload_forever, settings, rclone, running)
     if settings.in_container and not _await_repository(settings.repository):
         log.write("FATAL", f"the disk of {settings.repository} is not mounted")
         return _NOT_MOUNTED
@@ -76,15 +77,56 @@ def _upload_forever(settings: Settings, rclone: Rclone, running: list[Tasks]) ->
         tasks = Tasks(Session(settings=settings, rclone=rclone, folder=folder, work=work, timers=Timers(SYSTEM_CLOCK)))
         running[:] = [tasks]
         _repeat(tasks, CHOOSE_LINE)
-        others = [
-            threading.Thread(target=_repeat, args=(tasks, task), daemon=True)
-            for task in (COPY_BACKUPS, COPY_FORMER, COPY_CONFIGURATION)
-        ]
-        for thread in others:
-            thread.start()
+        others = [_thread(_repeat, tasks, task) for task in (COPY_BACKUPS, COPY_FORMER, COPY_CONFIGURATION)]
+        others.append(_thread(_upload_provisional, tasks.session, running))
         _repeat(tasks, COPY_CHANGES)
         for thread in others:
             thread.join()
+
+
+def _upload_provisional(main: Session, running: list[Tasks]) -> None:
+    """Upload the provisional history that is being written, like the repository's own, until `main` is lost."""
+    work = main.work / "provisional"
+    while not main.is_lost:
+        if folder := _provisional(main):
+            with main.lock_of(folder):
+                shutil.rmtree(work, ignore_errors=True)
+                work.mkdir()
+                settings, timers = main.settings, Timers(SYSTEM_CLOCK)
+                tasks = Tasks(Session(settings=settings, rclone=main.rclone, folder=folder, work=work, timers=timers))
+                running.append(tasks)
+                uploads = _thread(_upload_history, tasks)
+                while uploads.is_alive() and _provisional(main) == folder:
+                    uploads.join(_LOOK_SECONDS)
+                tasks.session.lose()
+                uploads.join()
+                running.remove(tasks)
+                with suppress(OSError):  # Without the mark, `copy_former` uploads the rest at once.
+                    folder.remove("finished")
+            main.wake(COPY_FORMER)
+        time.sleep(_LOOK_SECONDS)
+
+
+def _provisional(main: Session) -> Folder | None:
+    """Return the provisional history that is being written, once it has WAL."""
+    with suppress(OSError):  # The repository's own tasks report a failing disk.
+        if not main.is_lost and (folder := main.folder.provisional()) and folder.names("wal"):
+            return folder
+    return None
+
+
+def _upload_history(tasks: Tasks) -> None:
+    _repeat(tasks, CHOOSE_LINE)
+    others = [_thread(_repeat, tasks, task) for task in (COPY_BACKUPS, COPY_CONFIGURATION)]
+    _repeat(tasks, COPY_CHANGES)
+    for thread in others:
+        thread.join()
+
+
+def _thread(work: Callable[..., None], *arguments: object) -> threading.Thread:
+    thread = threading.Thread(target=work, args=arguments, daemon=True)
+    thread.start()
+    return thread
 
 
 def _repeat(tasks: Tasks, task: str) -> None:

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.backup.layout import PROVISIONAL
 from haop.backup.repository import ORIGINAL_LINEAGE
 from haop.backup.store.rules import lineages
 from haop.backup.store.worker.folder import Folder
@@ -31,6 +32,7 @@ class Session:
     lineage: str = ORIGINAL_LINEAGE
     is_lost: bool = False  # The lineage has another writer, or was deleted or overwritten. A new session has to follow.
     alarms: dict[str, threading.Event] = field(default_factory=lambda: {task: threading.Event() for task in TASKS})
+    _locks: dict[Folder, threading.Lock] = field(default_factory=dict)
 
     @property
     def repository(self) -> Folder:
@@ -40,6 +42,17 @@ class Session:
     @property
     def prefix(self) -> str:
         return lineages.prefix_of(self.lineage)
+
+    @property
+    def role(self) -> str:
+        """The role in the journal's entries, which tells a restore whether the lineage may be production's."""
+        if self.folder.has(PROVISIONAL):
+            return PROVISIONAL
+        return "rehearsal" if self.settings.is_rehearsal else "production"
+
+    def lock_of(self, history: Folder) -> threading.Lock:
+        """Return the lock of the thread that uploads a history of `former/`. Its lineage must have one writer."""
+        return self._locks.setdefault(history, threading.Lock())
 
     def wake(self, *tasks: str) -> None:
         """End the pauses of these tasks."""

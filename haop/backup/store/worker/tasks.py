@@ -52,7 +52,8 @@ class Tasks:
         try:
             self.writer.verify_content()
             self.copy_metadata()
-            self._rivals.watch(began)
+            if folder == session.repository:  # The tasks of a provisional history leave that to the repository's.
+                self._rivals.watch(began)
         except (HaopError, OSError) as error:
             session.timers.forget(ANNOUNCED)  # The next attempt tests whether WAL can still be written.
             raise FailedAfterWal(str(error)) from error
@@ -89,8 +90,12 @@ class Tasks:
         for name in session.folder.names("former"):
             former = Folder(top / name)
             is_history = name[0].isdecimal() and not former.path.is_symlink() and former.has(IDENTIFIER)
-            if is_history and not session.timers.is_within(former.changed_at("offsite.finished"), minutes=1440):
-                self._finish(former)
+            is_due = is_history and not session.timers.is_within(former.changed_at("offsite.finished"), minutes=1440)
+            if is_due and former != session.folder.provisional() and session.lock_of(former).acquire(blocking=False):
+                try:
+                    self._finish(former)
+                finally:
+                    session.lock_of(former).release()
         pruning.prune_former(session)
 
     def _finish(self, former: Folder) -> None:

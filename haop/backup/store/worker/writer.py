@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from haop.backup.layout import IDENTIFIER
+from haop.backup.layout import IDENTIFIER, PROVISIONAL
 from haop.backup.repository import ORIGINAL_LINEAGE
 from haop.backup.store.rules import journal, lineages
 from haop.backup.store.rules.journal import End, Entry
@@ -47,7 +47,7 @@ class LineageWriter:
             self.end,
             restored=folder.text("offsite.restored") if folder.has("offsite.restored") else None,
             is_damaged=writer == DAMAGED,
-            is_upgraded=owner is Owner.RELATIVE,
+            is_upgraded=owner is Owner.RELATIVE or folder.has(PROVISIONAL),
         ):
             self._begin_lineage(origin)
         self._claim_lineage()
@@ -109,8 +109,8 @@ class LineageWriter:
         self.claim = self.claim._replace(next_token=new_token())
         # After a power failure, a token that was not recorded would look like that of another cluster.
         session.folder.record("line", self.claim, durable=True)
-        role, token = "rehearsal" if session.settings.is_rehearsal else "production", self.claim.next_token
-        entry = Entry(self.end.batch, self.end.entries + 1, session.timers.now(), token, role, segment, offset)
+        token = self.claim.next_token
+        entry = Entry(self.end.batch, self.end.entries + 1, session.timers.now(), token, session.role, segment, offset)
         session.rclone.upload(file, session.prefix + entry.path)
         self.claim, self.end = self.claim._replace(token=token), End(entry.batch, entry.number, token)
         session.folder.note("entry", f"{session.lineage} {entry.batch} {entry.number}")
