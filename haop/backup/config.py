@@ -79,8 +79,9 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
         """Parse `[backup]` of `haop.toml`; None unless `given` and enabled. Raises `SpecError` if it is invalid."""
-        if not (given and table.flag("enabled", default=True)):
+        if not given:
             return None
+        is_enabled = table.flag("enabled", default=True)
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
         files = table.flag("files", default=True)
@@ -103,6 +104,8 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
             exclude=tuple(each.rstrip("/") for each in table.texts("exclude")),
         )
         table.close()
+        if not is_enabled:
+            return None
         if made.files_seconds < 1:
             raise SpecError(
                 table.key("files_every"), 'expected a time such as "1h"; for no snapshots, set files = false'

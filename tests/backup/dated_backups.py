@@ -15,7 +15,6 @@ class Calendar:
     """A repository with `keep = "7d"`, whose backups are named by their day."""
 
     def __init__(self, folder, keys):
-        keys += "".join(f"\n{key} = 0" for key in ("keep_weekly", "keep_monthly") if key not in keys)
         self.home, self._folder, self._segment, self._last = folder / "backups", folder, 0, "-"
         cluster = with_repository(support.make_project(folder / "shop"), self.home, f'keep = "7d"\nminimum = 1\n{keys}')
         self.environment = cluster.services()["backup"].environment

@@ -46,8 +46,9 @@ def archived(
 
 
 def with_repository(cluster: Cluster, repository: Path, more: str = "times = []") -> Cluster:
-    """Add `[backup]` with this repository to the project."""
+    """Add `[backup]` with this repository to the project; without weekly and monthly backups, unless `more` asks."""
     repository.mkdir(exist_ok=True)
+    more = "".join(f"{key} = 0\n" for key in ("keep_weekly", "keep_monthly") if key not in more) + more
     config = cluster.project.root / "haop.toml"
     config.write_text(f'{config.read_text()}\n[backup]\nrepository = "{repository}"\n{more}\n')
     return Cluster.of(load_folder(cluster.project.root))

@@ -3,22 +3,21 @@
 import pytest
 
 from haop.cli.output import backup as output
-from tests import support
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from tests.backup.dated_backups import Calendar, backup_id, days_from
-from tests.backup.support import with_repository
 
 pytestmark = pytest.mark.quick
 
 
-def test_weekly_and_monthly_backups_stay_unless_the_owner_declines(folder):
+def test_weekly_and_monthly_backups_stay_unless_the_owner_declines(folder, haop):
     calendar = Calendar(folder, "")
     assert not {"HAOP_KEEP_WEEKLY", "HAOP_KEEP_MONTHLY"} & {*calendar.environment}
     calendar.add("2024-01-01", "2024-02-01", "2024-03-01")
     assert calendar.prune() == ["2024-02-01", "2024-03-01"]
     assert not (calendar.home / "periodic").exists()
-    environment = (
-        with_repository(support.make_project(folder / "new"), folder / "more").services()["backup"].environment
-    )
+    assert haop("init", "new", "--runtime", "local").code == 0
+    environment = Cluster.of(load_folder(folder / "new")).services()["backup"].environment
     assert (environment["HAOP_KEEP_WEEKLY"], environment["HAOP_KEEP_MONTHLY"]) == ("4", "3")
 
 

@@ -200,7 +200,7 @@ def require_python(cluster: Cluster) -> None:
         return
     own = os.path.realpath(sys.executable)
     for python in (own, "python3"):  # These are the choices of `offsite.sh`.
-        with suppress(HaopError, OSError):
+        with suppress(HaopError, OSError):  # The refusal below reports that none runs.
             programs.run((python, "-IS", "-c", _IS_RECENT_PYTHON), run_as=runtime.run_as, cwd=Path("/"))
             return
     raise Refused(

@@ -11,7 +11,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
 from haop.cli.output import Result, show
 from haop.errors import Degraded, HaopError, Refused
-from haop.model.hint import with_folder
+from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -97,7 +97,9 @@ def _protect(root: Path, record: AdoptionRecord, terminal: Terminal) -> tuple[Cl
     try:
         return ladder.go_on(undone, planned, files, terminal)
     except HaopError as error:
-        error.add_note(f"{record.container} runs with the data; to go on with its backups: haop adopt --undo")
+        error.add_note(
+            Hint(f"{record.container} runs with the data; to go on with its backups: haop adopt --undo", "adopt")
+        )
         raise
 
 

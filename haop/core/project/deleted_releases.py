@@ -51,11 +51,11 @@ def _delete_superseded_files(folder: Path, own: Path) -> None:
     ]
     is_derived = declarations.matcher(entries)
     for path in _deepest_first(folder / DOT_HAOP):
-        name = path.relative_to(folder / DOT_HAOP)
+        name, twin = path.relative_to(folder / DOT_HAOP), own / path.relative_to(folder)
         if path.is_dir() and not path.is_symlink():
             with suppress(OSError):  # It has a file that stays.
                 path.rmdir()
-        elif path.is_symlink() or is_derived(str(name)) or _is_same(path, own / DOT_HAOP / name):
+        elif path.is_symlink() or is_derived(str(name)) or _is_same(path, twin):
             path.unlink()
     with suppress(OSError):  # It has a file that stays.
         (folder / DOT_HAOP).rmdir()

@@ -74,6 +74,7 @@ def test_the_adoption_tutorial_runs_as_printed(haop: Haop, folder: Path) -> None
             written = as_application(port, "postgres")
             run_all([UNDO], stack, environment, answers)
             assert as_application(port, "postgres") == written != rows
+            run_all(["haop backup", "haop protect --undo"], stack, environment, answers)
             assert psql(container, "SELECT count(*) FROM pg_replication_slots", user="postgres").strip() == "0"
     finally:
         try_docker(*compose, "down", "--volumes")
