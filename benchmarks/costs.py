@@ -156,7 +156,7 @@ def commands(sides: Versions) -> None:
         def adopt(column: str) -> float:
             contexts[column].close()
             side = stacks[column] = contexts[column].enter_context(_new_stack(column, sides[column]))
-            options = ("--yes", "--stop-with-stack", f"--backup={side.folder.parent / 'backups'}")
+            options = ("--yes", "--stop-with-stack", "--no-backup-files", f"--backup={side.folder.parent / 'backups'}")
             seconds = _seconds(side, "adopt", "db", *options, f"--first-port={support.free_ports(2)}")
             time.sleep(_SETTLE_SECONDS)  # its backup service must not slow the other side down
             return seconds

@@ -31,7 +31,7 @@ def main(files: int = FILES, idle_seconds: int = IDLE_SECONDS) -> None:
     with two_hosts() as forge:
         first, second = forge.shells
         fill(first, files)
-        first.haop("adopt", "db", "--yes")
+        first.haop("adopt", "db", "--yes", "--no-backup")
         second.haop("follow", first.url, "--files", "--yes")
         second.haop("follow", "--no-files", "--yes")
         without = idle(first, idle_seconds)

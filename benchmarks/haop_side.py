@@ -136,13 +136,18 @@ def haop_side(runtime: str, folder: Path, command: Sequence[str] = (HAOP,), name
         HaopError: it did not come up.
     """
     root = folder / f"shop-{os.getpid()}-{name}"
-    options = (f"--runtime={runtime}", f"--postgres={MAJOR}", f"--database={APPLICATION}")
+    options = (f"--runtime={runtime}", f"--postgres={MAJOR}", f"--database={APPLICATION}", *without_backups(command))
     _output((*command, "init", str(root), *options, f"--first-port={support.free_ports(3)}"))
     try:
         haop(root, "up", command=command)
         yield HaopSide(Cluster.of(load(root)))
     finally:
         haop(root, "down", "--volumes", "--yes", command=command)
+
+
+def without_backups(command: Sequence[str]) -> tuple[str, ...]:
+    """Return the option that declines backups; none for a release that takes them only when asked."""
+    return ("--no-backup",) if "--no-backup" in _output((*command, "init", "--help")) else ()
 
 
 def _output(argv: tuple[str, ...]) -> str:

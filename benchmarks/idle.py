@@ -131,6 +131,7 @@ def _inbox() -> Iterator[Inbox]:
 
 def protect(side: Stack, store: Store, inbox: Inbox) -> None:
     offsite = f'[offsite]\nstore = "s3://{BUCKET}/{side.name}"\nendpoint = "{store.url}"\nregion = "us-east-1"'
+    offsite += '\ndrill_every = "0s"'
     keys = f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=benchmark"
     side.protect(f"json://127.0.0.1:{inbox.server_port}/{side.name}", config=offsite, env=keys)
 

@@ -25,7 +25,7 @@ def main() -> None:
         shops = [Root(host, f"/srv/applications/bookshop{number}") for number in range(count)]
         for shop in shops:
             machine.start_stack(shop)
-            shop.run(HAOP, "protect", "db", "--yes", f"--backup=/srv/backups/{shop.folder.name}")
+            shop.run(HAOP, "protect", "db", "--yes", "--no-backup-files", f"--backup=/srv/backups/{shop.folder.name}")
         cells = measure(Root(host), shops)
     print(cells)
     if count == STACKS:

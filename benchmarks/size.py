@@ -106,15 +106,15 @@ class Grown(WithHaop):
     """
 
     def adopt(self) -> None:
-        self.first.haop("adopt", "db", "--yes")
+        self.first.haop("adopt", "db", "--yes", "--no-backup")
         for database in _copies(self.scale):
             copy = f"CREATE DATABASE {database} TEMPLATE shop STRATEGY file_copy"
             self.first.in_application("psql", "--dbname=postgres", "-Xqc", copy)
         self.await_health()
 
     def back_up(self) -> None:
-        table = f'\n[backup]\nrepository = "{BACKUPS}"\naccept_same_disk = true\ntest_every = "0s"\n'
-        self.first.edit("shop-ha/haop.toml", r"\Z", table)
+        keys = f'repository = "{BACKUPS}"\naccept_same_disk = true\ntest_every = "0s"\nfiles = false\n#'
+        self.first.edit("shop-ha/haop.toml", r"(?<=\n)enabled = false", keys)
         self.first.haop("up", "--yes")
         wait_until(
             lambda: any(self.first.file(BACKUPS).glob("backups/*.info")),
@@ -125,7 +125,11 @@ class Grown(WithHaop):
 
     def copy_offsite(self) -> None:
         first, store = self.first, start_store(self.third)
-        first.edit("shop-ha/haop.toml", r"\Z", f'\n[offsite]\nstore = "{store.url}"\nhost_key = ["{store.host_key}"]\n')
+        first.edit(
+            "shop-ha/haop.toml",
+            r"\Z",
+            f'\n[offsite]\nstore = "{store.url}"\nhost_key = ["{store.host_key}"]\ndrill_every = "0s"\n',
+        )
         first.edit("shop-ha/.env", r"\Z", f'OFFSITE_KEY="{store.key}"\nOFFSITE_PASSWORD=of-the-benchmark\n')
         first.haop("up", "--yes")
         newest, copied = max(first.file(BACKUPS).glob("backups/*.info")).stem, first.file(f"{BACKUPS}/offsite.backups")

@@ -10,6 +10,7 @@ from typing import Any
 import psutil
 import psycopg
 
+from benchmarks.haop_side import without_backups
 from benchmarks.timing import HAOP
 from haop.model.config.container import IMAGE_PREFIX
 from haop.system.waiting import wait_until
@@ -58,12 +59,16 @@ class Stack:
         return done.stdout
 
     def adopt(self) -> None:
-        self.run(*self.haop, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
+        self.run(
+            *self.haop, "adopt", "db", "--yes", *without_backups(self.haop), "--first-port", str(support.free_ports(2))
+        )
         self._require_guard()
 
     def protect(self, alerts: str = "", *, config: str = "", env: str = "") -> None:
         """Add backups, alerts (by default to a closed port of this machine), and further lines of the two files."""
-        self.run(*self.haop, "protect", "db", "--yes", f"--backup={self.folder.parent / 'backups'}")
+        self.run(
+            *self.haop, "protect", "db", "--yes", "--no-backup-files", f"--backup={self.folder.parent / 'backups'}"
+        )
         alerts = alerts or f"json://127.0.0.1:{support.free_ports(1)}/"
         lines = {"haop.toml": f"[notify]\n{config}", ".env": f"NOTIFY_URLS={alerts}\n{env}"}
         for name, line in lines.items():

@@ -57,13 +57,13 @@ class Plain:
 
 
 class WithHaop(Plain):
-    """haop's defaults, and backups."""
+    """haop's defaults, without the snapshots of the files."""
 
     command: Sequence[str] = ("adopt",)
 
     def set_up(self) -> None:
         super().set_up()
-        self.first.haop(*self.command, "db", "--yes", "--backup", BACKUPS)
+        self.first.haop(*self.command, "db", "--yes", "--backup", BACKUPS, "--no-backup-files")
 
     def await_health(self) -> None:
         self.first.await_health()
@@ -139,7 +139,7 @@ class ThreeMachines(WithHaop):
         hosts = (
             f"{each.host.name}=ssh://{each.name}@{each.host.address},{each.host.address}" for each in self.machines
         )
-        self.first.haop("move", "on-hosts", *(f"--host={host}" for host in hosts), "--yes")
+        self.first.haop("move", "on-hosts", *(f"--host={host}" for host in hosts), "--durability=async", "--yes")
 
     def prepare_loss(self) -> Machine:
         """Not the application's machine: haop would not start the application elsewhere."""
