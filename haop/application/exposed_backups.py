@@ -59,7 +59,7 @@ def findings(project: Project, visible: Sequence[VisibleFolder]) -> Iterator[Fin
     """Yield an error if the repository is within the application, or the configuration still says so."""
     if not (repository := _repository(project.spec)):
         return
-    if moved := _moved_to(repository):
+    if moved := _moved_to(repository, project.spec.name):
         message = f"the backups were moved to {moved}, but {CONFIG} still names {repository}"
         yield Finding(
             code="backups-exposed", severity=Severity.ERROR, message=message, hint=Hint("haop up --yes", "up")
@@ -80,7 +80,7 @@ def move(cluster: Cluster) -> None:
         Refused: no such folder is on the repository's file system.
     """
     project, known = cluster.project, exposure.compose_of(cluster.project)
-    if not (repository := _repository(project.spec)) or _moved_to(repository):
+    if not (repository := _repository(project.spec)) or _moved_to(repository, project.spec.name):
         return
     unsafe = _unsafe_folders(project.root, known, exposure.visible_folders(project.root.parent, known))
     if not (outermost := _outermost(repository, unsafe)):
@@ -108,7 +108,7 @@ def move(cluster: Cluster) -> None:
 def follow_move(cluster: Cluster) -> Cluster:
     """Complete a move of the repository, and return the cluster with the new path in its `haop.toml`."""
     repository = _repository(cluster.project.spec)
-    if not (repository and (target := _moved_to(repository))):
+    if not (repository and (target := _moved_to(repository, cluster.project.spec.name))):
         return cluster
     if not repository.is_symlink():
         with suppress(FileNotFoundError):
@@ -138,12 +138,12 @@ def _new_link(repository: Path) -> Path:
     return repository.with_name(f".{repository.name}.moved")
 
 
-def _moved_to(repository: Path) -> Path | None:
+def _moved_to(repository: Path, cluster_name: str) -> Path | None:
     """Return the folder to which `move` has renamed the repository, if it has."""
     with suppress(OSError):
         link = repository if repository.is_symlink() else _new_link(repository)
         target = link.readlink()
-        return target if target.name.rstrip("0123456789").endswith("-backups") and target.is_dir() else None
+        return target if target.name.rstrip("0123456789") == f"{cluster_name}-backups" and target.is_dir() else None
     return None
 
 

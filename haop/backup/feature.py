@@ -4,6 +4,7 @@ Each hook imports what it needs: `haop status` loads this module also for a clus
 """
 
 import logging
+import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -319,6 +320,8 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     from haop.backup import disk  # noqa: PLC0415 - see above
 
     spec, runtime = cluster.project.spec, cluster.runtime
+    if not (spec.hosts or os.path.exists(repository)):  # noqa: PTH110 - the guard's container does not see it
+        return False
     if not spec.deployment.in_containers:
         return disk.is_same(Path(repository), cluster.project.dot_haop)
     if not spec.hosts:

@@ -87,8 +87,18 @@ class Estimate:
 
 def estimate(archive: Archive, database_bytes: int, *, has_store: bool) -> Estimate:
     """Estimate the space for a database of that size."""
-    month, year = (kept(archive, days).stored_bytes(database_bytes * _COMPRESSED) for days in (MONTH, YEAR))
+    month, year = (kept(archive, days).stored_bytes(backup_bytes(database_bytes)) for days in (MONTH, YEAR))
     return Estimate(database_bytes=database_bytes, month_bytes=month, year_bytes=year, has_store=has_store)
+
+
+def backup_bytes(database_bytes: int) -> float:
+    """Estimate the size of one base backup."""
+    return database_bytes * _COMPRESSED
+
+
+def leaves_a_fifth(needed: float, free: int, total: int) -> bool:
+    """Return whether a disk has a fifth of its size free after so many more bytes."""
+    return free - needed >= total / 5
 
 
 def archive_with(repository: str, keys: Mapping[str, object]) -> Archive:
@@ -108,7 +118,7 @@ def fitting_retention(database_bytes: int, file_bytes: int, free: int, total: in
     """
     for keys in ({}, *_SHORTER_RETENTIONS):
         needed = file_bytes + estimate(archive_with("", keys), database_bytes, has_store=False).year_bytes
-        if free - needed >= total / 5:
+        if leaves_a_fifth(needed, free, total):
             return keys
     raise Refused(
         f"the backups would leave less than a fifth of the database's disk free: {size(free)} of {size(total)} are "

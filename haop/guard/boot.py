@@ -108,7 +108,7 @@ def retire(project: Project, progress: Progress, *, keeps_edits: bool = False) -
         return
     try:
         if keeps_edits and (cron if found == "cron" else systemd).is_edited(project):
-            _LOG.warning("%s still starts a paused guard at boot: haop keeps an entry that you have edited", found)
+            _LOG.warning("%s keeps the guard's entry, which you have edited; to remove it: haop guard uninstall", found)
             return
         with progress.step("remove what starts the guard at boot"):
             BOOT_DECLINED.remove(project)

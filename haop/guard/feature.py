@@ -81,7 +81,7 @@ class GuardFeature(Feature):
             if not process.running_guard(project):  # It was stopped for a unit that has failed.
                 process.ensure(project)
         else:
-            boot.retire(project, progress)
+            boot.retire(project, progress, keeps_edits=True)
 
     def before_down(self, cluster: Cluster, progress: Progress, *, volumes: bool) -> None:
         boot.retire(cluster.project, progress, keeps_edits=not volumes)

@@ -61,8 +61,24 @@ def suspension(cluster: Cluster, database: str, changed: Sequence[Collation]) ->
 
 def rebuild(cluster: Cluster, database: str, changed: Sequence[Collation], say: Callable[[str], None]) -> list[str]:
     """Rebuild the indexes of these collations; if all succeed, record the present versions. Returns the failures."""
-    failures, began_on = [], _primary(cluster)
-    for index in indexes(changed):
+    began_on = _primary(cluster)
+    failures = _reindex(cluster, database, indexes(changed), say)
+    if _primary(cluster) != began_on:  # a failover may have lost a rebuild
+        failures.append(f"the primary has changed during the rebuild in the database {database}")
+    if not failures:
+        statements = (_REFRESH_DEFAULT if use.oid == _DEFAULT else _REFRESH.format(use.oid) for use in changed)
+        databases.execute(cluster, database, *statements)
+    return failures
+
+
+def rebuild_suspended(cluster: Cluster, database: str, say: Callable[[str], None]) -> list[str]:
+    """Rebuild the indexes of data from the middle of an upgrade, as after a restore. Returns the failures."""
+    return _reindex(cluster, database, [name for (name,) in _rows(cluster, database, "suspended_indexes", {})], say)
+
+
+def _reindex(cluster: Cluster, database: str, names: Sequence[str], say: Callable[[str], None]) -> list[str]:
+    failures = []
+    for index in names:
         say(index)
         try:
             # Not CONCURRENTLY: that would let the wrong index accept more duplicates, and leave a copy if it fails.
@@ -72,11 +88,6 @@ def rebuild(cluster: Cluster, database: str, changed: Sequence[Collation], say: 
             failures.append(f"{index} of the database {database}: {error.message}")
     # An index that has failed stays unused. Its table takes writes again, because the operator must correct its rows.
     _admit_writes(cluster, database, to_all=True)
-    if _primary(cluster) != began_on:  # a failover may have lost a rebuild
-        failures.append(f"the primary has changed during the rebuild in the database {database}")
-    if not failures:
-        statements = (_REFRESH_DEFAULT if use.oid == _DEFAULT else _REFRESH.format(use.oid) for use in changed)
-        databases.execute(cluster, database, *statements)
     return failures
 
 

@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.core.cluster import Cluster
-from haop.core.project import load, load_folder
+from haop.core.project import load, load_folder, toml_text
 from haop.system import package
 from tests import checkout, support
 from tests.conftest import REQUIRED
@@ -177,6 +177,8 @@ def project_of(version: Version, runtime: str, postgres: int | None = None) -> I
         if runtime == "hosts":
             config = support.with_free_port_of_etcd(config)
             config = config.replace("lost_writes = 0", "lost_writes = 100")  # async, and Patroni salvages no WAL
+        if version is CURRENT:  # Its table has the default folder and schedule.
+            config = toml_text.without_table(config, "backup")
         if version.name != FIRST:
             (folder / "backups").mkdir()
             config += f'\n[backup]\nrepository = "{folder / "backups"}"\ntimes = []\ntest_every = "0s"\n'

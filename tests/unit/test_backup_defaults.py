@@ -1,6 +1,7 @@
 """What the backups do if `haop.toml` and the options say nothing."""
 
 import os
+import re
 import subprocess
 import time
 import tomllib
@@ -104,6 +105,7 @@ def test_health_check_fails_while_the_backups_fail(tmp_path, files, reason):
         (tmp_path / name).write_text(f"{at} a reason\n")
         os.utime(tmp_path / name, (at, at))
     environment = {**os.environ, "HAOP_REPOSITORY": str(tmp_path), "HAOP_SECRETS": str(tmp_path)}
-    script = shipped("templates") / "backup/backup_health.sh.j2"
+    template = (shipped("templates") / "backup/backup_health.sh.j2").read_text()
+    (script := tmp_path / "check").write_text(re.sub(r"\{% include .*", "become() { :; }", template))
     done = subprocess.run(("sh", script, "15"), env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, reason in done.stdout) == (int(bool(reason)), True), done

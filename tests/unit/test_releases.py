@@ -46,6 +46,7 @@ EVERYTHING = {".env", "ca.key", "shop-recovery.env"}
         (ENV, {}, True, set()),
         (ENV, {}, False, EVERYTHING),
         (ENV.replace("present", "former"), {}, True, EVERYTHING),
+        (f"{ENV}\nONLY_HERE=1\n", {}, True, EVERYTHING),
         (ENV.replace("0123", "3210"), {}, True, EVERYTHING),
         (ENV, {".haop/former-stores/old.env": "only here", ".haop/unknown": "too"}, True, {"old.env", "unknown"}),
     ],

@@ -101,8 +101,8 @@ def adopt(
     is interrupted, run the same command again to continue. If the container cannot be adopted, haop lists every reason
     and exits with code 2.
 
-    The cluster gets backups of the database and of the application's files, --offsite and alerts as with haop protect,
-    also on a stack that is adopted already. After haop protect, it keeps that folder, its backups and its alerts.
+    The cluster gets backups of the database and of the application's files, --offsite and alerts as with haop protect;
+    you can add all but the first later. After haop protect, it keeps that folder, its backups and its alerts.
 
     Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
     override to a file that is read. For an adopted service, the command restores haop's override and folder.
@@ -142,8 +142,6 @@ def adopt(
     if not container:
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.application.adoption_record import AdoptionRecord
-    from haop.cli.commands.files_option import FilesSetup
-    from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
     from haop.steps.adoption import lost_folder, old_passwords, repair, request
@@ -155,9 +153,7 @@ def adopt(
     become_owner((base / (directory or "")).resolve())
     backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
     late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
-    store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=not (yes or as_json), dry_run=dry_run)
-    may_ask = not (yes or dry_run or as_json)
-    store.files = FilesSetup(backup_files, exclude or (), may_ask=may_ask, as_json=as_json)
+    store = _setup(ctx, offsite, backup_files, exclude or (), dry_run=dry_run, yes=yes, as_json=as_json)
     if not directory and (lost := lost_folder.find_lost_folder(container, base)):
         _repair(
             repair.plan(lost.root, lost.record, files, lost), late, store, dry_run=dry_run, yes=yes, as_json=as_json
@@ -194,6 +190,25 @@ def adopt(
     if not dry_run:
         _run(root, plan, passwords, store, Terminal(yes))
     _show_result(root, results.adopted(root, plan, done=is_done or not dry_run), store, as_json=as_json)
+
+
+def _setup(
+    ctx: typer.Context,
+    offsite: str | None,
+    backup_files: bool | None,
+    exclude: Sequence[str],
+    *,
+    dry_run: bool,
+    yes: bool,
+    as_json: bool,
+) -> OffsiteSetup:
+    from haop.cli.commands.alerts_option import AlertsSetup
+    from haop.cli.commands.files_option import FilesSetup
+    from haop.cli.commands.offsite_option import OffsiteSetup
+
+    files = FilesSetup(backup_files, exclude, may_ask=not (yes or dry_run or as_json), as_json=as_json)
+    alerts = AlertsSetup.from_environment()
+    return OffsiteSetup(ctx, offsite, folder(ctx), not (yes or as_json), dry_run=dry_run, files=files, alerts=alerts)
 
 
 def _run(

@@ -50,11 +50,17 @@ class FilesSetup:
             if self.is_wanted:
                 self._turn_on(planned)
 
-    def added_to(self, protection: Protection) -> Protection:
-        """Return the protection of a new project, with the operator's no written down."""
+    def added_to(self, protection: Protection, *, has_store: bool) -> Protection:
+        """Return the protection of a new project with the choice, so that an interruption does not lose it.
+
+        With a store, a yes is written together with that store: an earlier snapshot would go to the folder.
+        """
+        keys: dict[str, object] = {}
         if protection.backup and self.is_wanted is False:
-            return replace(protection, keys={**protection.keys, "files": False})
-        return protection
+            keys = {"files": False}
+        elif self.is_turned_on and not has_store:
+            keys = {"files": True, **({"exclude": [*self.exclude]} if self.exclude else {})}
+        return replace(protection, keys={**protection.keys, **keys})
 
     def choose_for(self, spec: ClusterSpec, application: Stack | None, image: str) -> None:
         """Choose for a project that exists. Only the options change a choice that its `haop.toml` has."""

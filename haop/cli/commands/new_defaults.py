@@ -1,9 +1,11 @@
 """The step of `haop up` that turns on the defaults of the backups which a project's `haop.toml` has no key for."""
 
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 from haop.application.stack_record import stack_of
-from haop.backup import commands, default_keys, defaults
+from haop.backup import commands, default_keys, defaults, disk, space
 from haop.backup.config import Archive, Offsite
 from haop.backup.files.feature import task_of
 from haop.backup.store.setup import drill_edit
@@ -12,7 +14,7 @@ from haop.cli.dialogue import Terminal
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.operations.status import Assessment
-from haop.core.project import Edit, applied, config_file, placement
+from haop.core.project import CONFIG, Edit, applied, config_file, placement, toml_text
 from haop.core.state.records import replacement
 from haop.model.config.spec import node_image
 from haop.model.health import health
@@ -27,7 +29,7 @@ def choose(cluster: Cluster, files: FilesSetup) -> Cluster:
     if project.spec.rehearsal or replacement.pending(project):
         return cluster
     if (project.spec.hosts or placement.has_run(project.records)) and not applied.is_of_this_haop(project):
-        _name_plain_defaults(cluster)
+        cluster = _with_plain_defaults(cluster)
     cluster = default_keys.with_running_values(cluster)
     if defaults.are_files_undecided(cluster.project.spec):
         with tolerated("the application's files were not measured"):
@@ -52,27 +54,43 @@ def with_first_snapshot(cluster: Cluster, files: FilesSetup, of_up: Assessment) 
     return replace(later, findings=findings, health=health(later.status, findings))
 
 
-def _name_plain_defaults(cluster: Cluster) -> None:
-    """After an update of haop, name the defaults that need no measurement and that 0.6.0 had off."""
+def _with_plain_defaults(cluster: Cluster) -> Cluster:
+    """After an update of haop, name the other defaults that 0.6.0 had off, and decline what lacks room."""
     tables, sidecars = config_file.tables(cluster.project), cluster.project.spec.sidecars
     archive = Archive.among(sidecars)[Archive.name]
-    for key, count in (("weekly", archive.keep_weekly), ("monthly", archive.keep_monthly)):
-        if f"keep_{key}" not in tables[Archive.name]:
-            Terminal().remark(f"on by default: {count} {key} backups stay; to decline: keep_{key} = 0 under [backup]")
+    counts = {"keep_weekly": archive.keep_weekly, "keep_monthly": archive.keep_monthly}
+    missing = {key: count for key, count in counts.items() if key not in tables[Archive.name]}
+    if missing and not _has_room(cluster, sum(missing.values())):
+        Terminal().remark(f"{' and '.join(missing)} become 0: the backups would leave less than a fifth of their disk")
+        declined = partial(toml_text.with_table, table=Archive.name, values=dict.fromkeys(missing, 0))
+        cluster = cluster.edited(Edit(CONFIG, declined))
+    else:
+        for key, count in missing.items():
+            period = key.removeprefix("keep_")
+            Terminal().remark(f"on by default: {count} {period} backups stay; to decline: {key} = 0 under [backup]")
     can_store_configuration = Offsite.name in sidecars and not cluster.project.spec.hosts
     if can_store_configuration and "include_configuration" not in tables[Offsite.name]:
         Terminal().remark(
             "on by default: the store gets haop.toml and .env, encrypted; to decline: "
             "include_configuration = false under [offsite]"
         )
+    return cluster
+
+
+def _has_room(cluster: Cluster, further_backups: int) -> bool:
+    """Return whether so many more backups leave a fifth of the repository's disk free; True if that is unknown."""
+    if cluster.project.spec.hosts or not (estimate := commands.estimate_space(cluster)):
+        return True
+    free, total = disk.free_and_total(Path(Archive.among(cluster.project.spec.sidecars)[Archive.name].repository))
+    return space.leaves_a_fifth(further_backups * space.backup_bytes(estimate.database_bytes), free, total)
 
 
 def _choose_drill(cluster: Cluster, files: FilesSetup) -> list[Edit]:
     """Return the edit for the drill; none while it waits for an answer, or while no running service has a backup."""
-    if not (space := commands.estimate_space(cluster)):
+    if not (estimate := commands.estimate_space(cluster)):
         return []
     file_bytes = task.status.read().bytes if (task := task_of(cluster)) else files.bytes
-    count, terminal = space.database_bytes + file_bytes, Terminal()
+    count, terminal = estimate.database_bytes + file_bytes, Terminal()
     drill = (
         f"a drill restores from the offsite store every {defaults.DRILL_DAYS} days, and downloads about {size(count)}"
     )

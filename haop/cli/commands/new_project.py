@@ -22,7 +22,8 @@ from haop.core.operations import init
 from haop.core.operations.apply import save_edits
 from haop.core.operations.init import InitOptions
 from haop.core.operations.render import refresh
-from haop.errors import Degraded
+from haop.errors import Degraded, Refused
+from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 
 _NEW_DATABASE_BYTES = 30 * 2**20
 
@@ -39,6 +40,7 @@ def create(
     """Choose the backups, the store and the alerts of a new project, and write it."""
     base = folder(ctx)
     root, store = (base / directory).resolve(), OffsiteSetup(ctx, offsite, base, may_ask=True)
+    store.alerts = AlertsSetup.from_environment()
     name = options.name or init.name_from(root)
     if no_backup:
         protection = protection_options.declined(backup, offsite)
@@ -51,6 +53,8 @@ def create(
         data = disk.docker_root() if init.runs_in_containers(options) else root
         protection = protection_options.in_folder(repository, data, _NEW_DATABASE_BYTES)
     options = replace(options, protection=store.with_alerts(protection))
+    if options.engine == "patroni" and store.alerts.heartbeat and not store.alerts.addresses:
+        raise Refused(f"over several hosts, {HEARTBEAT} needs {NOTIFY_URLS}", hint="set both, or neither")
     if offsite is not None:
         store.test(Owner(in_container=init.runs_in_containers(options), is_over_hosts=options.engine == "patroni"))
     done = init.initialise(root, options)

@@ -47,7 +47,7 @@ class OffsiteSetup:
     may_ask: bool
     dry_run: bool = False
     files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies these three
-    alerts: AlertsSetup = field(default_factory=AlertsSetup.from_environment)
+    alerts: AlertsSetup = field(default_factory=AlertsSetup)
     has_new_recovery_file: bool = False
     tested: StorePlan | None = None
     result: StoreResult | None = None
@@ -70,7 +70,8 @@ class OffsiteSetup:
         """Return the protection of a new project, once its store and its files are chosen."""
         data = Path(container.data_on_host)
         local_file_bytes = 0 if self.plan else self.files.bytes  # With a store, the snapshots are only there.
-        return self.files.added_to(protection_options.in_folder(repository, data, database_bytes, local_file_bytes))
+        protection = protection_options.in_folder(repository, data, database_bytes, local_file_bytes)
+        return self.files.added_to(protection, has_store=bool(self.plan))
 
     def with_alerts(self, protection: Protection) -> Protection:
         """Return the protection of a new project with its addresses, for which a terminal asks."""

@@ -90,6 +90,7 @@ def protect(
       haop protect --accept-data
       haop protect --undo
     """
+    from haop.cli.commands.alerts_option import AlertsSetup
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.core.project import location
@@ -107,6 +108,7 @@ def protect(
     base, found = folder(ctx), None
     store = OffsiteSetup(ctx, offsite, base, may_ask=not (yes or as_json), dry_run=dry_run)
     store.files = FilesSetup(backup_files, exclude or (), may_ask=not (yes or dry_run or as_json), as_json=as_json)
+    store.alerts = AlertsSetup() if undo or accept_data else AlertsSetup.from_environment()
     if container:
         found = plan.find_container(container, base)
         root = plan.project_folder(found, base, name, backup)

@@ -119,10 +119,11 @@ def in_folder(repository: Path, data: Path, database_bytes: int, file_bytes: int
         Refused: they would leave less than a fifth of that disk free.
     """
     from haop.backup import disk, space
+    from haop.backup.folder import has_backups
     from haop.core.operations.init import Protection
 
     protection = Protection(backup=str(repository), is_same_disk=disk.is_same(repository, data))
-    if not protection.is_same_disk:
+    if not protection.is_same_disk or has_backups(repository):  # A shorter retention would prune those backups.
         return protection
     keys = space.fitting_retention(database_bytes, file_bytes, *disk.free_and_total(repository))
     if keys:

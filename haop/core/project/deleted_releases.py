@@ -31,13 +31,17 @@ def clean_up(project: Project) -> None:
 
 
 def _is_superseded(folder: Path, own: Path) -> bool:
-    """Return whether a private folder is of the same cluster as `own`, and has no other password of a store."""
+    """Return whether a private folder is of the same cluster as `own`, with no further key or password of a store."""
     cluster_id = identity.read_cluster_id(folder)
     if not cluster_id or cluster_id != identity.read_cluster_id(own):
         return False
     with suppress(BadConfiguration, UnicodeError):  # Nobody knows what such a file has, so it stays.
         former, present = (env_file.values((place / ENV).read_text(encoding="utf-8")) for place in (folder, own))
-        return former.get(_STORE_PASSWORD) in {None, "", present.get(_STORE_PASSWORD)}
+        return former.keys() <= present.keys() and former.get(_STORE_PASSWORD) in {
+            None,
+            "",
+            present.get(_STORE_PASSWORD),
+        }
     return False
 
 

@@ -20,7 +20,6 @@ from pathlib import Path
 
 from haop.core.project.names import ENV
 from haop.core.state.record import DOT_HAOP, locked_folder
-from haop.core.state.records.configuration import APPLIED_CONFIGURATION
 from haop.errors import BadConfiguration, Refused
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -132,7 +131,8 @@ def settle(root: Path) -> None:
         is_edited = _is_edited_since_link(root / ENV, folder)
         _move(root, folder.parent if is_usable else parent_outside([root.parent]))
         if is_edited:
-            _take_edit_back(folder)
+            message = "%s was edited while it was shared with this copy, so both have the edit; check it before haop up"
+            _LOG.warning(message, (owner(folder) or folder) / ENV)
 
 
 def separate_copy(root: Path) -> None:
@@ -231,21 +231,6 @@ def _is_edited_since_link(link: Path, folder: Path) -> bool:
     return link.stat().st_uid == os.geteuid() and link.stat().st_mtime_ns > link.lstat().st_ctime_ns
 
 
-def _take_edit_back(folder: Path) -> None:
-    """Give a private folder the applied `.env` again: the edit may have been meant for the copied project folder."""
-    env, applied = folder / ENV, APPLIED_CONFIGURATION.path(folder / DOT_HAOP) / ENV
-    if not applied.is_file() or (content := applied.read_bytes()) == env.read_bytes():
-        return
-    state_file.replace(aside := _aside(env), env.read_bytes(), mode=0o600)
-    state_file.replace(env, content, mode=0o600)
-    _LOG.warning(
-        "%s was edited while it was shared with this copy: the copy keeps the edit, and the original has its applied "
-        "values again; if the edit was meant for the original, take it from %s",
-        (owner(folder) or folder) / ENV,
-        aside,
-    )
-
-
 def _is_settled(root: Path) -> bool:
     folder = _linked_folder(root / DOT_HAOP)
     has_env_link = _linked_folder(root / ENV) == folder or not os.path.lexists(root / ENV)
@@ -291,11 +276,7 @@ def _fill(folder: Path, root: Path) -> None:
 
 
 def _set_aside(path: Path) -> None:
-    path.rename(_aside(path))
-
-
-def _aside(path: Path) -> Path:
-    return path.with_name(f"{path.name}.{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}")
+    path.rename(path.with_name(f"{path.name}.{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}"))
 
 
 def _rename(source: Path, target: Path) -> bool:

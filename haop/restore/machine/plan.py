@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from haop.backup import default_folder
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive
 from haop.backup.repository import local_time
@@ -171,10 +172,18 @@ def repository_edit(repository: Path) -> Edit:
 
 def _repository(given: str | None, spec: ClusterSpec, start: Path, root: Path) -> tuple[Path, list[str]]:
     """Return the folder for backups: the given one, else the lost machine's, else a new one; and any remark."""
+    is_beside_compose = root.parent == start and bool(
+        (spec.container and spec.container.project) or spec.application.service
+    )
     if given is not None:
-        return repository_folder.check_new(start, given, root, may_have_backups=True), []
+        folder = repository_folder.check_new(start, given, root, may_have_backups=True)
+        if is_beside_compose and folder.is_relative_to(start) and not repository_folder.has_backups(folder):
+            message = f"--backup: {folder} is in the Compose folder: a build could copy all data into an image"
+            raise Refused(message, hint="choose a folder outside of it, or leave that option out")
+        return folder, []
     archive, remarks = spec.sidecars.get(Archive.name), []
-    candidates = [each / f"{spec.name}-backups" for each in (start.parent, Path("~"), start)]
+    default = default_folder.preferred(spec.name, [start] if is_beside_compose else [root])
+    candidates = [*([default_folder.unused(default)] if default else []), start.parent / f"{spec.name}-backups"]
     if isinstance(archive, Archive) and os.path.isdir((former := Path(archive.repository)).parent):  # noqa: PTH112 - it never raises
         candidates.insert(0, former)
         if other_machine.has_files(former):
@@ -182,9 +191,9 @@ def _repository(given: str | None, spec: ClusterSpec, start: Path, root: Path) -
                 f"{former} has files; only if that is the lost machine's own disk, and no rehearsal's folder, it has "
                 f"the last seconds too: --backup {shlex.quote(str(former))}"
             )
-    if root.parent == start and ((spec.container and spec.container.project) or spec.application.service):
+    if is_beside_compose:
         # The application's Compose files are restored there.
-        candidates = [candidate for candidate in candidates if not candidate.expanduser().is_relative_to(start)]
+        candidates = [candidate for candidate in candidates if not candidate.is_relative_to(start)]
     for candidate in candidates:
         with suppress(Refused):
             if not other_machine.has_files(folder := repository_folder.check_new(start, str(candidate), root)):

@@ -221,8 +221,12 @@ def _without_restart(found: _Edits, cluster: Cluster, operator: Operator) -> _Ed
     unasked = _unasked(found, cluster)
     if not (found.status and _is_running(found.status) and (found.of_service or found.altered)):
         return unasked
+    written = cluster.project.spec.parameters  # ALTER SYSTEM may be meant for an hour, so the owner's value stays.
+    altered = [
+        replace(drift, is_conflict=drift.is_conflict or name_of(drift.key) in written) for drift in found.altered
+    ]
     carried = reloadable.keys(
-        (*found.of_service, *found.altered),
+        (*found.of_service, *altered),
         alter_system.reloadable_settings(cluster, found.status),
         has_new_image=found.image is not None,
     )

@@ -6,8 +6,8 @@ from collections.abc import Collection, Sequence
 from haop.steps.drift.comparison import Drift
 from haop.steps.drift.keys import SETTING, kind_of, name_of
 
-# The value may be a secret, and `haop.toml` is often in git.
-_MAY_BE_SECRET = re.compile(r"_command$|conninfo|dsn|\..*(pass|secret|token|key|url)")
+# These are turned off for a bulk load, and must not reach the standbys or outlast it.
+_UNSAFE = frozenset({"fsync", "full_page_writes", "synchronous_commit", "autovacuum", "zero_damaged_pages"})
 _NAMES_FILES = re.compile(r"(file|files|dir|directory|path|library|libraries|provider)$")
 
 
@@ -29,4 +29,4 @@ def keys(drifts: Sequence[Drift], reloadable: Collection[str], *, has_new_image:
 def _is_plain_setting(drift: Drift, reloadable: Collection[str]) -> bool:
     name = name_of(drift.key)
     is_setting = kind_of(drift.key) == SETTING and drift.is_supported and not drift.is_conflict
-    return is_setting and name in reloadable and not _MAY_BE_SECRET.search(name)
+    return is_setting and name in reloadable and name not in _UNSAFE
