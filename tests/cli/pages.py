@@ -43,7 +43,7 @@ def assert_tour(screens: Screens, folder: Path, runtime: str) -> None:
         assert text in drill
     assert "drill failover kill db1 done" in printed_by(screens, "haop logs")[0]
     assert re.search(
-        r"stopped (web, redis, endpoint-replica, endpoint, )?db2, db1", printed_by(screens, "haop down")[0]
+        r"stopped (web, redis, endpoint-replica, endpoint, )?backup, db2, db1", printed_by(screens, "haop down")[0]
     )
     assert load(folder / "shop").spec.runtime == runtime
     answers = printed_by(screens, "curl ")
