@@ -25,11 +25,13 @@ def split(everything: Sequence[Changes], locks: int) -> list[list[Changes]]:
     if len(everything) <= most:
         return [[*everything]]
     parts: list[list[Changes]] = []
-    for group in _ordered_groups(everything, locks // _LOCKS_PER_TABLE):
-        if parts and len(parts[-1]) + len(group) <= most:
-            parts[-1] += group
-        else:
-            parts.append(group)
+    for related in _related_tables(everything):
+        # Within one transaction, the trial also sees which rows a skipped one takes along.
+        for group in [related] if len(related) <= most else _ordered_groups(related, locks // _LOCKS_PER_TABLE):
+            if parts and len(parts[-1]) + len(group) <= most:
+                parts[-1] += group
+            else:
+                parts.append(group)
     return parts
 
 
@@ -40,6 +42,24 @@ def by_parent(everything: Sequence[Changes]) -> Mapping[int, Sequence[Changes]]:
         for oid in changes.table.referred_as:
             found[oid].append(changes)
     return found
+
+
+def _related_tables(everything: Sequence[Changes]) -> list[list[Changes]]:
+    """Return the sets of tables that foreign keys or partitions connect."""
+    leaders: dict[int, int] = {}
+
+    def leader(oid: int) -> int:
+        while (above := leaders.get(oid, oid)) != oid:
+            leaders[oid], oid = leaders.get(above, above), above
+        return oid
+
+    for changes in everything:
+        for oid in (*changes.table.referred_as, *(key.parent_oid for key in changes.table.parents)):
+            leaders[leader(oid)] = leader(changes.table.oid)
+    related = defaultdict[int, list[Changes]](list)
+    for changes in everything:
+        related[leader(changes.table.oid)].append(changes)
+    return [*related.values()]
 
 
 def _ordered_groups(everything: Sequence[Changes], most: int) -> list[list[Changes]]:

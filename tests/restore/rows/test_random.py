@@ -170,7 +170,7 @@ def migrated(earlier):
     return earlier | {"teams": teams, "notes": {key: row | {"color": "plain"} for key, row in earlier["notes"].items()}}
 
 
-def listed(database, restored, suffix, condition="true"):
+def listed(database, restored, suffix):
     """The rows of all histories in the undo's tables with that suffix, as pairs of table and key."""
     tables = database.sql(
         f"SELECT tablename FROM pg_tables WHERE schemaname = '{restored}' AND tablename ~ '_{suffix}$'"
@@ -179,7 +179,7 @@ def listed(database, restored, suffix, condition="true"):
     for (name,) in tables:
         table = name.split("_")[0].replace("early", "shifts").replace("late", "shifts")
         columns = ", ".join(f"{column}::text" for column in KEYS[table])
-        keys = database.sql(f"SELECT {columns} FROM {restored}.{name} WHERE {condition}")
+        keys = database.sql(f"SELECT {columns} FROM {restored}.{name}")
         found.update((table, key) for key in keys)
     return found
 
@@ -245,9 +245,7 @@ def test_undo_equals_the_model(shop):
     for name, each in expected.items():
         assert state(shop, name) == each.state, name
         assert shop.sql(f"SELECT id FROM {name}.members WHERE doubled IS DISTINCT FROM score * 2") == []
-    assert listed(shop, prepared.schema, "conflicts") == conflicts
-    # So many tables take two transactions, and the trial of the second does not see what the first one skips.
-    assert listed(shop, prepared.schema, "conflicts", "haop_conflict !~ 'a skipped row'") <= announced <= conflicts
+    assert listed(shop, prepared.schema, "conflicts") == announced == conflicts
     old_values = Counter(place for each in expected.values() for place in each.old_values)
     assert listed(shop, prepared.schema, "old_values") == old_values
     for name in truncating:
