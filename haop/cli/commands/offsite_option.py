@@ -39,14 +39,14 @@ _NO_BACKUPS = "--offsite copies a folder of backups, and there is none"
 
 @dataclass(slots=True)
 class OffsiteSetup:
-    """The steps of the option within one command. Without the option, none of them does anything."""
+    """The steps of the option within one command. Its `haop up` also applies the choice of files and alerts."""
 
     ctx: typer.Context
     text: str | None  # the option's value
     base: Path  # the folder in which the command was given
     may_ask: bool
     dry_run: bool = False
-    files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies these three
+    files: FilesSetup = field(default_factory=FilesSetup)
     alerts: AlertsSetup = field(default_factory=AlertsSetup)
     has_new_recovery_file: bool = False
     tested: StorePlan | None = None
