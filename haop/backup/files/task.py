@@ -291,7 +291,7 @@ def _with_result(status: Status, taken: Taken, ended: float, *, is_provisional: 
         damage=taken.check.damage or status.damage,
     )
     # The first snapshot after the owner's choice is compared with the last one of the earlier data.
-    return replace(result, contents=status.contents, emptied=status.emptied) if is_provisional else result
+    return replace(result, contents=status.contents) if is_provisional else result
 
 
 def _inspection(status: Status) -> Inspect:

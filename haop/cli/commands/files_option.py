@@ -87,6 +87,7 @@ class FilesSetup:
             Terminal().remark("on by default: these files are backed up; to decline: files = false under [backup]")
             self._turn_on(planned)
         elif not self.may_ask:
+            self.bytes = planned.bytes  # A drill would download them, so it waits for the same answer.
             hint = Hint(f"{defaults.FILES_ANSWER}, then: haop up", "up")
             Terminal().warn(
                 "the files are not backed up: over 5 GB can cost money, so that waits for your answer", hint

@@ -51,7 +51,7 @@ def assert_returns(stack, store, monkeypatch):
     saved = stack.folder.rename(stack.folder.with_name("saved"))
     try:
         with Lost(stack, store, saved).new_folder(suffix="") as new:
-            restore(new)
+            restore(new, "--production")
             assert new.orders() == 1000
             assert new.docker("exec", f"{new.name}-app-1", "cat", "/uploads/cover.png") == "a cover"
     finally:
