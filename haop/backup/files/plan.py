@@ -34,7 +34,7 @@ class FilesPlan:
     def lines(self) -> Iterator[str]:
         """Yield the lines of the plan."""
         total = size(self.bytes)
-        yield f"files: back up the application's {total}; --exclude NAME leaves out a mount, or a path in one"
+        yield f"files: back up the application's {total}; --exclude NAME leaves out a part"
         yield from (f"  {one_line(each)}" for each in self._details())
 
     def _details(self) -> Iterator[str]:

@@ -60,7 +60,7 @@ def _plan_lines(planned: Plan, protection: Protection, space: Estimate, *, is_de
         yield "note: pg_hba.conf is in no volume; the guard adds the rules to each new container"
     if planned.mounts_without_backup:
         yield f"note: no backup has {', '.join(planned.mounts_without_backup)}, which only the database mounts"
-    if protection.is_same_disk:
+    if protection.is_same_disk and not space.has_store:
         yield "note: the backups are on the disk of the database; if it fails, both are gone"
     if space.shortage:
         yield f"warning: {space.shortage}; {MORE_SPACE}"

@@ -28,7 +28,8 @@ class ProtectedTwin(Twin):
         position, segment = self.eventually(f"admin '{query}'").split("|")
         self.eventually(f"""
             admin "SELECT application_name FROM pg_stat_replication WHERE write_lsn >= '{position}'" | grep -x {ARCHIVE}
-            ls $(sed -n 's/^repository = "\\([^"]*\\).*/\\1/p' */haop.toml)/wal/{segment}*""")
+            docker exec $(docker ps -q -f name=-backup-1) sh -c 'ls "$HAOP_REPOSITORY"/wal/{segment}*'
+        """)
 
     def survive_disaster(self, seed: int) -> None:
         """Drop the table, or with an even seed delete the data directory; then restore the whole server."""

@@ -73,6 +73,7 @@ def test_project_of_the_last_release_gets_its_files_back_after_one_up(monkeypatc
         old.run(stack.folder, "protect", "db", "--backup", str(stack.repository), "--offsite", URL, "--yes")
         config = stack.project / "haop.toml"
         config.write_text(re.sub(r"(?m)^drill_every = .*\n", "", config.read_text()))
+        old.run(stack.project, "up", "--yes")
 
         with (large := uploads(stack) / "film").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, 5 * 10**9 + 1)
