@@ -81,9 +81,9 @@ def continue_from(project: Project, restored: Manifest, ended: float) -> None:
         StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 
-def expect(project: Project, left_out: Manifest, ended: float) -> None:
-    """Let the first snapshot of a machine that was restored without its files notice the mounts that lack them."""
-    contents = emptied.of_manifest(left_out, math.ceil(ended))
+def expect(project: Project, restored: Manifest, ended: float) -> None:
+    """Let the first snapshot of a restored machine notice the mounts that lack the files of the lost one."""
+    contents = emptied.of_manifest(restored, math.ceil(ended))
     StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 

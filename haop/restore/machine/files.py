@@ -10,6 +10,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.backup import defaults
 from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, restore, setup
@@ -155,12 +156,14 @@ class FileRestore:
 def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFiles | None:
     """Choose the snapshot; None if the project has not backed up its files. Refuses snapshots that cannot be read."""
     spec, access = stored.spec, stored.access
-    if spec and not archive_with_files(spec.sidecars):
+    is_on = bool(spec and archive_with_files(spec.sidecars))
+    # The first snapshot may have reached the store before the configuration that `haop up` has turned it on in.
+    if spec and not (is_on or defaults.are_files_undecided(spec)):
         return None
     name = spec.name if spec else "haop"
     repository = FileRepository.in_store(name, "restore", access.offsite, access.variables, source.store_time)
     try:
-        if not (spec or StoreClient(access).run(*as_of(source.store_time), "has_files").strip()):
+        if not (is_on or StoreClient(access).run(*as_of(source.store_time), "has_files").strip()):
             return None
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from haop.backup import default_folder
+from haop.backup import default_folder, defaults
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive
 from haop.backup.repository import local_time
@@ -138,6 +138,8 @@ def make(
         files[edit.file] = edit.change(files[edit.file])
     if ID_KEY in env_file.values(files[ENV]):  # it names the state on one machine, and the old one may return
         files[ENV] = env_file.with_values(files[ENV], {ID_KEY: secrets.token_hex(8)})
+    if has_files and defaults.are_files_undecided(spec):
+        files[CONFIG] = toml_text.with_table(files[CONFIG], Archive.name, {"files": True})
     found = None if awaits_files else application.plan(stored, files[CONFIG], root, request.image)
     config = repository_edit(repository).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)

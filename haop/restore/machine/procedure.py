@@ -126,8 +126,9 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             data = _activate_database(cluster, chosen, begun, checks, operator, skips_ids=answers.skips_ids)
-            if chosen.files:
+            if chosen.files and application:
                 chosen.files.fit_to_database(data.recovery, checks, operator)
+                application.expect_files(data.cluster.project)
             elif not chosen.request.with_files:
                 files.expect_later(data.cluster.project, chosen.stored, chosen.request.source, operator)
             announce = partial(nodes.announce_writable, checks, operator)

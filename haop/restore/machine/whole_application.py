@@ -17,7 +17,7 @@ from haop.backup.files.choice import moment
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import deployed_override
 from haop.core.cluster import Cluster
-from haop.core.project import private_folder
+from haop.core.project import Project, private_folder
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
@@ -88,6 +88,11 @@ class ApplicationStart:
     def summary(self) -> str:
         """The restored files, for the outcome."""
         return f"the application's files of {moment(self._files.stored.chosen.snapshot.began)}"
+
+    def expect_files(self, project: Project) -> None:
+        """Give the first snapshot the restored one to compare with. The guard may begin it before `finish` runs."""
+        if not _doubts(self._files, self._begun):
+            file_backup.expect(project, self._files.stored.manifest, self._files.stored.chosen.snapshot.ended)
 
     def early(self, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
