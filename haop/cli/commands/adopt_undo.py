@@ -91,15 +91,14 @@ def _protect(root: Path, record: AdoptionRecord, terminal: Terminal) -> tuple[Cl
     try:
         undone, planned, files = ladder.plan_after_undo(root, record)
     except Refused as error:
-        way_out = f"{error.hint or 'remove the cause'}; then: {_protect_command(root, record)}"
+        remedy = error.hint or "remove the cause"
+        way_out = Hint(f"{remedy}; then: {_protect_command(root, record)}", includes=[remedy])
         terminal.warn(f"backups and alerts have ended: {error.message}", way_out)
         return None
     try:
         return ladder.go_on(undone, planned, files, terminal)
     except HaopError as error:
-        error.add_note(
-            Hint(f"{record.container} runs with the data; to go on with its backups: haop adopt --undo", "adopt")
-        )
+        error.add_note(f"{record.container} runs with the data; to go on with its backups: haop adopt --undo")
         raise
 
 
