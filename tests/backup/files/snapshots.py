@@ -22,3 +22,11 @@ def configure(stack, code=0, **keys):
 
 def snapshots(stack):
     return {each.name for each in stack.repository.glob("haop-files/snapshots/*") if "tmp" not in each.name}
+
+
+def restic(stack, *arguments):
+    """Read the repository without haop."""
+    image = stack.docker("inspect", "--format={{.Config.Image}}", stack.guard)
+    options = ("--repo=/repository", "--insecure-no-password", "--no-lock", "--no-cache")
+    mount = f"--volume={stack.repository}/haop-files:/repository:ro"
+    return stack.docker("run", "--rm", "--network=none", "--user=0", mount, image, "restic", *options, *arguments)

@@ -12,7 +12,7 @@ import pytest
 
 from haop.system.waiting import wait_until
 from tests.backup.files.application import uploads, write
-from tests.backup.files.snapshots import configure, restored, snapshots
+from tests.backup.files.snapshots import configure, restic, restored, snapshots
 from tests.restore.machine.machines import lost_stack, restore
 from tests.steps.protect.stack import DATA, plain
 
@@ -36,14 +36,6 @@ def deploy(stack, folder, *files):
 
 def upload(stack, path, text):
     stack.docker("exec", f"{stack.name}-app-1", "sh", "-c", f"mkdir -p $(dirname {path}) && printf {text} > {path}")
-
-
-def restic(stack, *arguments):
-    """Read the repository without haop."""
-    image = stack.docker("inspect", "--format={{.Config.Image}}", stack.guard)
-    options = ("--repo=/repository", "--insecure-no-password", "--no-lock", "--no-cache")
-    mount = f"--volume={stack.repository}/haop-files:/repository:ro"
-    return stack.docker("run", "--rm", "--network=none", "--user=0", mount, image, "restic", *options, *arguments)
 
 
 @pytest.fixture(scope="module")

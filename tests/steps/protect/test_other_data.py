@@ -125,7 +125,8 @@ def lost():
 
         upgraded_at = stack.sql("""SELECT to_char(pg_postmaster_start_time(), 'YYYY-MM-DD"T"HH24:MI:SS')""")
         wait_until(is_stored, deadline=300, pause=3, waiting_for="the upload")
-        assert stack.problems(3) == ["other-data"]
+        # A snapshot may also have seen the uploads' volume while it was empty.
+        assert {*stack.problems(3)} - {"file-backup-failed"} == {"other-data"}
         stack.lineage = (provisional / "offsite.line").read_text().split()[0]
         remove(stack)
         saved = stack.folder.rename(stack.folder.with_name("saved"))

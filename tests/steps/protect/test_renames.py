@@ -5,8 +5,7 @@ import time
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.backup.files.snapshots import restored
-from tests.backup.files.test_deployments import restic
+from tests.backup.files.snapshots import restic, restored
 from tests.steps.protect.stack import DATA, plain, protected
 
 pytestmark = pytest.mark.timeout(900)

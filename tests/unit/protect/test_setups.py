@@ -48,7 +48,7 @@ def test_whole_restore_into_a_swarm_task_is_refused():
 )
 def test_ended_swarm_task_is_no_container_that_could_be_started(labels, state, is_found):
     containers = MagicMock()
-    containers._haop_project.spec.container = ContainerSpec(name="db")
+    containers.wanted = ContainerSpec(name="db")
     containers.client.containers.return_value = [{"Names": ["/db"], "Labels": labels, "State": state}]
     assert bool(client.WithUsersContainer._candidates(containers)) is is_found
 
