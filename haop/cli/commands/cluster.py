@@ -123,7 +123,10 @@ def up(
         from haop.cli.commands.files_option import FilesSetup
 
         files = FilesSetup(may_ask=not (yes or as_json), as_json=as_json)
+        is_new = new_defaults.needs_first_backup(cluster.project)
         cluster, assessment = start_cluster(new_defaults.choose(cluster, files))
+        if is_new:
+            assessment = new_defaults.with_first_backup(cluster, assessment)
         assessment = new_defaults.with_first_snapshot(cluster, files, assessment)
     else:
         cluster, assessment = start_cluster(cluster)

@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.application.stack_record import stack_of
-from haop.backup import commands, default_keys, defaults, disk, space
+from haop.backup import commands, default_keys, defaults, disk, post_restore, space
 from haop.backup.config import Archive, Offsite
 from haop.backup.files.feature import task_of
 from haop.backup.store.setup import drill_edit
@@ -14,7 +14,7 @@ from haop.cli.dialogue import Terminal
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, Edit, applied, config_file, placement, toml_text
+from haop.core.project import CONFIG, Edit, Project, applied, config_file, placement, toml_text
 from haop.core.state.records import replacement
 from haop.model.config.spec import node_image
 from haop.model.health import health
@@ -47,6 +47,28 @@ def with_first_snapshot(cluster: Cluster, files: FilesSetup, of_up: Assessment) 
         return of_up
     with tolerated("the first snapshot of the files has failed"):
         files.take_first_snapshot(cluster.project.root)
+    return _status_after(cluster, of_up)
+
+
+def needs_first_backup(project: Project) -> bool:
+    """Return whether a project on one machine is about to start for the first time, with a schedule of backups."""
+    is_new = not (project.spec.hosts or placement.has_run(project.records))
+    return is_new and bool(Archive.among(project.spec.sidecars)[Archive.name].times)
+
+
+def with_first_backup(cluster: Cluster, of_up: Assessment) -> Assessment:
+    """Wait for the first backup of a new cluster, so that a drill neither aborts it nor has to refuse."""
+    if not of_up.status.primary:
+        return of_up
+    with tolerated("the first backup has failed"):
+        post_restore.take_first_backup(cluster, Terminal())
+    return _status_after(
+        cluster, replace(of_up, findings=tuple(finding for finding in of_up.findings if finding.code != "backup-none"))
+    )
+
+
+def _status_after(cluster: Cluster, of_up: Assessment) -> Assessment:
+    """Return the present status, with the findings that only `haop up` has."""
     later = status.observe(cluster)
     codes = {finding.code for finding in later.findings}
     only_of_up = (finding for finding in of_up.findings if finding.code not in codes)
