@@ -19,7 +19,7 @@ _ENTRY = re.compile(rf" *(host|hostssl|hostnossl) +({_NAMES}) +({_NAMES}) +({PAS
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """Who may log in from an address that the nodes admit."""
+    """The roles and databases that pg_hba.conf allows for a client address."""
 
     entries: Sequence[str] = ()  # Without any, every role may log in to every database.
     own_roles: Sequence[str] = ()  # haop's own, which no entry restricts.

@@ -80,7 +80,7 @@ class HostStack:
 
     @cached_property
     def hba_rules(self) -> hba.Rules:
-        """Who may log in from the addresses that the nodes admit."""
+        """The roles and databases that pg_hba.conf allows for client addresses."""
         entries = self._project.spec.hba
         return hba.Rules(entries, self._project.secrets(exposed=True).own_roles) if entries else hba.OPEN
 
