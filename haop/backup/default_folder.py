@@ -7,6 +7,7 @@ import os
 import pwd
 import secrets
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -16,8 +17,7 @@ from haop.errors import Refused
 
 def preferred(name: str, avoided: Sequence[Path]) -> Path | None:
     """Return the folder of that name in the first parent that this user can write to, outside the `avoided` folders."""
-    # HOME is not used, because with sudo it may be another user's.
-    home = Path(pwd.getpwuid(os.geteuid()).pw_dir, "haop-backups")
+    home = _own_home() / "haop-backups"
     chosen = Path(os.environ.get("XDG_DATA_HOME", ""), "haop/backups")
     # Root's home comes last, because servers that are processes run as another user.
     parents = (chosen, SYSTEM_REPOSITORIES, home) if os.geteuid() == 0 else (chosen, home, SYSTEM_REPOSITORIES)
@@ -26,6 +26,16 @@ def preferred(name: str, avoided: Sequence[Path]) -> Path | None:
         if os.access(nearest, os.W_OK | os.X_OK, effective_ids=True) and not any(map(parent.is_relative_to, avoided)):
             return parent / name
     return None
+
+
+def _own_home() -> Path:
+    """Return this user's home, or a relative path if there is none. With sudo, HOME may be another user's."""
+    with suppress(OSError):
+        if (home := Path(os.environ.get("HOME", ""))).is_absolute() and home.stat().st_uid == os.geteuid():
+            return home
+    with suppress(KeyError):
+        return Path(pwd.getpwuid(os.geteuid()).pw_dir)
+    return Path()
 
 
 def no_folder() -> Refused:

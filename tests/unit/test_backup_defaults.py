@@ -84,6 +84,15 @@ def test_default_folder_is_outside_of_what_the_application_sees(tmp_path, monkey
     assert default_folder.preferred("shop", [Path("/")]) is None
 
 
+@pytest.mark.parametrize("is_own_home", [True, False])
+def test_default_folder_of_a_user_without_an_account(tmp_path, monkeypatch, is_own_home):
+    monkeypatch.delenv("XDG_DATA_HOME")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(default_folder, "SYSTEM_REPOSITORIES", Path("not absolute"))
+    monkeypatch.setattr(os, "geteuid", lambda: tmp_path.stat().st_uid if is_own_home else 2_000_000_000)
+    assert default_folder.preferred("shop", []) == (tmp_path / "haop-backups/shop" if is_own_home else None)
+
+
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
