@@ -20,7 +20,7 @@ hold_wal() {
 }
 
 # A base backup and a question need a WAL sender each, too. The last slot is left to the user.
-can_hold="SELECT to_regproc('public.hold_wal') IS NOT NULL
+can_hold="SELECT to_regproc('public.haop_hold_wal') IS NOT NULL
     AND current_setting('max_wal_senders')::int >= 4 + (SELECT count(*) FROM pg_stat_replication WHERE application_name !~ '^haop_')
     AND current_setting('max_replication_slots')::int >= 2 + (SELECT count(*) FROM pg_replication_slots)"
 cannot_hold='the server keeps WAL only up to wal_keep_size: it needs 4 free WAL senders, 2 free replication slots, and haop up'
@@ -35,8 +35,8 @@ print_hold_statements() {
             for newest_file in "$wal"/0???????????????????????*; do :; done
             digits=${newest_file##*/} digits=${digits%%.*} digits=${digits#????????}
             case $digits in
-                '' | *[!0-9A-F]*) echo 'SELECT public.hold_wal(pg_current_wal_lsn());' ;;
-                *) printf "SELECT public.hold_wal('%s/%X');\n" "${digits%????????}" "$((0x${digits#????????} * size))" ;;
+                '' | *[!0-9A-F]*) echo 'SELECT public.haop_hold_wal(pg_current_wal_lsn());' ;;
+                *) printf "SELECT public.haop_hold_wal('%s/%X');\n" "${digits%????????}" "$((0x${digits#????????} * size))" ;;
             esac
         fi
         ticks=$((ticks + 1))

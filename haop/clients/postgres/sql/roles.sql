@@ -35,8 +35,8 @@ BEGIN
         EXECUTE format('ALTER ROLE %I SET log_min_duration_statement = -1', current_setting('haop.monitor'));
     END IF;
     -- The data of a protected container have this function. A cluster's archive has a slot, and needs no such session.
-    IF to_regproc('public.hold_wal') IS NOT NULL THEN
-        DROP FUNCTION public.hold_wal;
+    IF to_regproc('public.haop_hold_wal') IS NOT NULL THEN
+        DROP FUNCTION public.haop_hold_wal;
         EXECUTE format('REVOKE CONNECT ON DATABASE haop_maintenance FROM %1$I;
             GRANT TEMPORARY ON DATABASE haop_maintenance TO %1$I', current_setting('haop.replication'));
     END IF;

@@ -3,7 +3,8 @@
 --
 -- The slot is temporary, so it ends with the caller's session. The function returns a sentence when it lets go of the WAL.
 -- Only a program can tell the free space, and only a superuser may start one: the caller chooses no part of the command.
-CREATE OR REPLACE FUNCTION public.hold_wal(archived pg_lsn) RETURNS SETOF text
+-- The name begins with haop, because the load of a pg_dumpall reports it, and the owner must see whose it is.
+CREATE OR REPLACE FUNCTION public.haop_hold_wal(archived pg_lsn) RETURNS SETOF text
 LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $function$
 DECLARE
     held_kib bigint := (pg_current_wal_lsn() - archived) / 1024;
@@ -32,5 +33,5 @@ BEGIN
     END IF;
 END
 $function$;
-REVOKE ALL ON FUNCTION public.hold_wal FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION public.hold_wal TO :"replicator";
+REVOKE ALL ON FUNCTION public.haop_hold_wal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION public.haop_hold_wal TO :"replicator";
