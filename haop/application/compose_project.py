@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from haop.clients.docker.compose import reason_without_values, with_usable_builder
 from haop.errors import CommandFailed
@@ -28,6 +28,11 @@ class ComposeProject:
     folder: str
     files: Sequence[str]
     env_files: Sequence[str] = ()
+
+    @classmethod
+    def around(cls, container: str) -> Self:
+        """Return what stands for the project of a container of `docker run`; see `listing.of_stack`."""
+        return cls(name=f"/{container}", folder="", files=())
 
 
 def configuration(
@@ -82,9 +87,10 @@ def create(project: ComposeProject, *names: str, keeps_images: bool = False) -> 
     run_compose(project, "up", "--no-start", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
 
 
-def start(project: ComposeProject, *names: str, keeps_images: bool = False) -> None:
-    """Start only these services, in their order; Compose recreates a container if its configuration has changed."""
-    run_compose(project, "up", "--detach", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
+def start(project: ComposeProject, *names: str, keeps_images: bool = False, keeps_containers: bool = False) -> None:
+    """Start only these services, in their order. Unless `keeps_containers`, a changed configuration gets a new one."""
+    options = (*(_KEEP_IMAGES if keeps_images else ()), *(["--no-recreate"] if keeps_containers else ()))
+    run_compose(project, "up", "--detach", "--no-deps", *options, *names)
 
 
 def existing_files(project: ComposeProject) -> list[str]:

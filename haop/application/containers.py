@@ -2,29 +2,30 @@
 
 import hashlib
 import json
-from collections.abc import Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
 from haop.application import logins
-from haop.application.data_mounts import SERVICE
+from haop.application.docker_record import Details, service_of
 from haop.clients.docker import listing
 from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 
-Details = Mapping[str, Any]  # of `docker inspect`
 _COMPOSE = "com.docker.compose"
 _SECRETS = PurePosixPath("/run/secrets")
 
 
 def of_project(docker: Docker, project: str) -> dict[str, Details]:
     """Return a container of each service of a Compose project: the newest that runs, or else the newest."""
-    with translate_errors(f"list the containers of {project}"):
-        labels = [f"{_COMPOSE}.project={project}", f"{_COMPOSE}.oneoff=False"]
-        listed = docker.client.containers(all=True, filters={"label": labels})
+    return {service_of(details): details for details in all_of_project(docker, project)}
+
+
+def all_of_project(docker: Docker, project: str) -> list[Details]:
+    """Return the containers of a Compose project, the oldest first, and those that run last."""
+    listed = listing.services_of(docker.client, project)
     listed.sort(key=lambda entry: (entry["State"] == "running", entry["Created"]))
-    return {entry["Labels"][SERVICE]: details for entry, details in listing.inspected(docker.client, listed)}
+    return [details for _, details in listing.inspected(docker.client, listed)]
 
 
 def naming(docker: Docker, database: Details) -> dict[str, Details]:
@@ -47,7 +48,7 @@ def naming(docker: Docker, database: Details) -> dict[str, Details]:
     return {
         details["Name"].lstrip("/"): details
         for _, details in listing.inspected(docker.client, others)
-        if logins.names_host(_environment(details).values(), {name})
+        if logins.names_host(environment(details).values(), {name})
     }
 
 
@@ -61,7 +62,7 @@ def as_service(details: Details) -> dict[str, Any]:
     return {
         "container_name": details["Name"].lstrip("/"),
         "hostname": config["Hostname"],
-        "environment": {name: value.replace("$", "$$") for name, value in (secrets | _environment(details)).items()},
+        "environment": {name: value.replace("$", "$$") for name, value in (secrets | environment(details)).items()},
         "volumes": [
             {"type": mount["Type"], "source": mount.get("Source"), "target": mount["Destination"]} for mount in mounts
         ],
@@ -80,12 +81,13 @@ def settings_digest(details: Details) -> str:
         (mount["Destination"], mount["Source"] if mount["Type"] == "bind" else "") for mount in details["Mounts"]
     )
     content = [
-        sorted((name, logins.without_password(name, value)) for name, value in _environment(details).items()),
+        sorted((name, logins.without_password(name, value)) for name, value in environment(details).items()),
         mounts,
         *(config.get(key) or None for key in ("Cmd", "Entrypoint", "User", "WorkingDir")),
     ]
     return hashlib.sha256(json.dumps(content).encode()).hexdigest()
 
 
-def _environment(details: Details) -> dict[str, str]:
+def environment(details: Details) -> dict[str, str]:
+    """Return the variables of an inspected container."""
     return dict(entry.partition("=")[::2] for entry in details["Config"].get("Env") or ())

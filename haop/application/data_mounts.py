@@ -1,7 +1,6 @@
 """Finds the folders and volumes with the application's files, and the mounts that cannot be copied. Changes nothing."""
 
 import os
-import re
 import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -12,10 +11,10 @@ from typing import Any
 from haop.application import mount_limits, path_origins
 from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject, anonymous_name
 from haop.application.mount_limits import MountLimits, is_in
-from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.mount_names import COMPOSE_FOLDER, is_anonymous
 from haop.application.omissions import Omission
+from haop.clients.docker import listing
 from haop.clients.docker.daemon import Docker
-from haop.clients.docker.engine import translate_errors
 
 SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")
@@ -35,20 +34,24 @@ class DataMount:
 
 def containers_of(docker: Docker, site: ComposeLocation) -> list[dict[str, Any]]:
     """Return the containers of the Compose project as Docker lists them, without those of `docker compose run`."""
-    labels = [f"com.docker.compose.project={site.project}", "com.docker.compose.oneoff=False"]
-    with translate_errors(f"list the containers of {site.project}"):
-        return [*docker.client.containers(all=True, filters={"label": labels})]
+    return listing.services_of(docker.client, site.project)
 
 
 def classify_mounts(
-    declared: DeclaredProject, site: ComposeLocation, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
+    declared: DeclaredProject,
+    site: ComposeLocation,
+    limits: MountLimits,
+    containers: Sequence[Mapping[str, Any]],
+    *,
+    with_folder: bool = True,
 ) -> tuple[tuple[DataMount, ...], dict[str, str]]:
     """Return the mounts that file sync can copy, including the Compose folder, and the reason for each omitted one."""
     by_location: dict[str, DataMount] = {}
     omitted: dict[str, str] = {}
     rest = []
     sockets = {each.source for each in declared.mounts if each.target in _SOCKETS}
-    for mount in (DeclaredMount(service="", target="", source=COMPOSE_FOLDER), *declared.mounts):
+    folder = [DeclaredMount(service="", target="", source=COMPOSE_FOLDER)] if with_folder else []
+    for mount in (*folder, *declared.mounts):
         source = limits.bound.get(site.locate(mount.source), mount.source)
         location = site.real(source)
         if reason := _omission_reason(mount, location, limits):
@@ -58,7 +61,7 @@ def classify_mounts(
             omitted[mount.name] = Omission.DATABASE_SOCKET
         elif mount.is_file or is_file(location):
             rest.append((mount.name, location, Omission.SINGLE_FILE))
-        elif mount.service and mount.service not in declared.services:
+        elif _is_left_to_database(mount, location, declared, limits):
             reason = Omission.DATABASE_DATA if limits.has_data(location) else Omission.ONLY_DATABASE
             rest.append((mount.name, location, reason))
         else:
@@ -85,15 +88,22 @@ def is_written(name: str, declared: DeclaredProject) -> bool:
     )
 
 
-def is_anonymous(volume: str) -> bool:
-    """Return whether Docker has generated the volume's name."""
-    return bool(re.fullmatch(r"[0-9a-f]{64}", volume))
+def anonymous_volume_name(mount: Mapping[str, Any], container: Mapping[str, Any]) -> str:
+    """Return the name by which a snapshot knows an anonymous volume of a listed container. Each replica has its own."""
+    number = container["Labels"].get("com.docker.compose.container-number", "1")
+    return anonymous_name(mount["Destination"], container["Labels"][SERVICE] + ("" if number == "1" else f"-{number}"))
 
 
 def is_private(location: str) -> bool:
     """Return whether a folder above this path of the machine is closed to other users."""
     parents = filter(os.path.exists, Path(location).parents) if location.startswith("/") else ()
     return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
+
+
+def _is_left_to_database(mount: DeclaredMount, location: str, declared: DeclaredProject, limits: MountLimits) -> bool:
+    if not mount.service or mount.service in declared.services:
+        return False
+    return limits.has_data(location) or not limits.is_for_snapshots
 
 
 def _omission_reason(mount: DeclaredMount, location: str, limits: MountLimits) -> str | None:

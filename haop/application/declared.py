@@ -86,7 +86,7 @@ class ComposeLocation:
         return os.path.realpath(location) if location.startswith("/") else location
 
 
-def read(project: ComposeProject, *databases: str) -> DeclaredProject:
+def read(project: ComposeProject, *databases: str, variables: Mapping[str, str] | None = None) -> DeclaredProject:
     """Return the services and mounts of a Compose project, with all profiles. `databases` are services.
 
     Raises:
@@ -94,7 +94,7 @@ def read(project: ComposeProject, *databases: str) -> DeclaredProject:
     """
     with tempfile.TemporaryDirectory() as private:
         origins = PathOrigins(Path(private), project.folder)
-        config = _configuration(project, origins, Path(private))
+        config = _configuration(project, origins, Path(private), variables or {})
     services = config["services"]
     others = {
         name: {**each, "image": _unmarked(each.get("image") or f"{config['name']}-{name}")}
@@ -126,7 +126,9 @@ def bound_folder(options: Mapping[str, str]) -> str | None:
     return options.get("device") if re.search(r"(^|,)r?bind(,|$)", options.get("o", "")) else None
 
 
-def _configuration(project: ComposeProject, origins: PathOrigins, private: Path) -> dict[str, Any]:
+def _configuration(
+    project: ComposeProject, origins: PathOrigins, private: Path, variables: Mapping[str, str]
+) -> dict[str, Any]:
     """Return the merged configuration, read through the links of `origins`, with a mark for the default name."""
     default = private / "name.yaml"  # a name in the user's files or variables replaces it
     default.write_text(f"name: {_PROJECT_MARK}\n", encoding="utf-8")
@@ -137,10 +139,12 @@ def _configuration(project: ComposeProject, origins: PathOrigins, private: Path)
         files=[str(default), *map(origins.linked, project.files)],
     )
     try:
-        return compose_project.configuration(linked, variables={"HOME": origins.home, "COMPOSE_PROFILES": "*"})
+        return compose_project.configuration(
+            linked, variables={**variables, "HOME": origins.home, "COMPOSE_PROFILES": "*"}
+        )
     except CommandFailed:  # a profile that is never started may lack its env_file
-        compose_project.configuration(project)  # its error has the real paths
-        return compose_project.configuration(linked, variables={"HOME": origins.home})
+        compose_project.configuration(project, variables=variables)  # its error has the real paths
+        return compose_project.configuration(linked, variables={**variables, "HOME": origins.home})
 
 
 def _mounts(config: Mapping[str, Any], name: str, origins: PathOrigins) -> Iterator[DeclaredMount]:

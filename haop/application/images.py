@@ -49,3 +49,10 @@ def has_same_image(docker: Docker, name: str, image: Image) -> bool:
     """Return whether this machine has the other machine's image under the given name."""
     found = first_local_image(docker, name)
     return found is not None and found.fingerprint == image.fingerprint
+
+
+def find_local(docker: Docker, image: Image) -> str | None:
+    """Return a name or the ID under which this machine has the other machine's image; None if it lacks it."""
+    with engine.translate_errors("list images"):
+        references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
+    return next((each for each in references if has_same_image(docker, each, image)), None)

@@ -35,6 +35,17 @@ _PRIVATE_HOME_ENTRIES = (
     ".gitconfig", ".gnupg", ".kube", ".local", ".netrc", ".pam_environment", ".pgpass", ".profile", ".ssh", ".zlogin",
     ".zprofile", ".zshenv", ".zshrc", "bin",
 )  # fmt: skip
+# Applications keep their settings and data in folders of these, beside those of the system and the user's keys.
+_SHARED_TREES = re.compile(r"/etc|/usr|.*/\.(cache|config|local)")
+_OF_APPLICATION = re.compile(
+    r"""/etc/(?!(apt|ca-certificates|cron[^/]*|docker|fstab|g?shadow|group|host[^/]*|localtime|[^/]*-release|machine-id
+            |mtab|nsswitch\.conf|pam\.d|passwd|pki|profile[^/]*|resolv\.conf|security|ssh|ssl/certs/ca-[^/]*|sudoers[^/]*
+            |systemd|timezone|udev)(/|$)|ssl(/certs)?$).+
+        |/usr/local/(?!(bin|lib|sbin|share/ca-certificates)(/|$)|(etc|share)$).+
+        |.*/\.(cache|config|local|local/share|local/state)/(?!(autostart|bin|containers|docker|environment\.d|fish|gcloud
+            |gh|git|keyrings|lib|rclone|share|sops|state|systemd)(/|$)).+""",
+    re.VERBOSE,
+)
 _FIRST_USER = 1000  # the home of a system account is its service's data
 _SHARED = re.compile(r"nfs4?|cifs|smb3|9p|afs|ceph|gfs2|lustre|ocfs2|virtiofs|fuse\.(?!mergerfs|gocryptfs|.*overlay).+")
 _VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
@@ -72,6 +83,7 @@ class MountLimits:
     volume_prefixes: tuple[str, ...]  # of the cluster's volumes, which may not exist yet
     bound: Mapping[str, str]  # the existing volumes that stand for a folder
     closed_prefixes: tuple[str, ...] = ()  # the beginnings of further paths of the database
+    is_for_snapshots: bool = False  # They also get an application's folders below /etc, ~/.config and their like.
 
     def with_data(self, data: DataDirectory) -> Self:
         """Return the limits with the database's files closed. The rest of their volume is open."""
@@ -104,6 +116,8 @@ class MountLimits:
         trees = [tree for tree in self.system if is_in(location, tree)]
         if is_in(location, self.folder):
             trees = [tree for tree in trees if not is_below(self.folder, tree)]
+        if self.is_for_snapshots and _OF_APPLICATION.fullmatch(location):
+            trees = [tree for tree in trees if not _SHARED_TREES.fullmatch(tree)]
         return Omission.SYSTEM_PATH if trees or location in _SYSTEM_FOLDERS else None
 
     def private(self, locations: Collection[str]) -> set[str]:

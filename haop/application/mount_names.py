@@ -1,8 +1,19 @@
 """Matches the names of mounts against the entries with which the user excludes mounts, or paths in them. Pure."""
 
+import re
 from collections.abc import Collection, Iterable
 
 COMPOSE_FOLDER = "."
+
+
+def is_anonymous(volume: str) -> bool:
+    """Return whether Docker has generated the volume's name."""
+    return bool(re.fullmatch(r"[0-9a-f]{64}", volume))
+
+
+def image_name(service: str) -> str:
+    """Return the entry of `exclude` that leaves out the image of a service."""
+    return f"image of {service}"
 
 
 def is_excluded(name: str, exclude: Iterable[str]) -> bool:

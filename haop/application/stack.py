@@ -13,15 +13,18 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import ComposeLocation
+from haop.application.docker_record import DockerRecord, volume_names
 from haop.application.mount_limits import OwnFiles
+from haop.application.mount_names import is_anonymous
 from haop.application.override import Override
+from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
-from haop.clients.docker.engine import translate_errors
-from haop.errors import Refused
 from haop.model.application_report import Image
 
 Listed = Mapping[str, Any]  # A container as Docker lists it.
+
+_RECORDED = ("Id", "Name", "Image", "Config", "HostConfig", "Mounts")  # The other fields describe its present run.
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,25 +38,26 @@ class Database:
 
 @dataclass(frozen=True, slots=True)
 class ObservedStack:
-    """The containers of a stack at one moment, the oldest first. Each mapping is by service."""
+    """The containers of a stack at one moment, the oldest first."""
 
     containers: Sequence[Listed]
 
-    @property
-    def mounts(self) -> dict[str, list[str]]:
-        """The mounted paths and named volumes."""
-        return {service_of(container): mount_sources(container) for container in self.containers}
-
-    @property
-    def networks(self) -> dict[str, list[str]]:
-        """The names of the attached networks."""
-        return {
-            service_of(container): sorted((container["NetworkSettings"] or {}).get("Networks") or ())
-            for container in self.containers
-        }
+    def record(self, docker: Docker) -> DockerRecord:
+        """Inspect the containers, and their networks and volumes."""
+        containers = tuple(
+            {**{key: details[key] for key in _RECORDED}, "Networks": details["NetworkSettings"]["Networks"] or {}}
+            for _, details in listing.inspected(docker.client, map(dict, self.containers))
+        )
+        networks = {name for details in containers for name in details["Networks"]} - listing.BUILT_IN_NETWORKS
+        volumes = {name for details in containers for name in volume_names(details)}
+        return DockerRecord(
+            containers=containers,
+            networks=dict(listing.networks(docker.client, sorted(networks))),
+            volumes=dict(listing.volumes(docker.client, sorted(volumes))),
+        )
 
     def images(self, docker: Docker) -> dict[str, Image]:
-        """Return the images, each under the name by which its container has asked for it."""
+        """Return the images by service, each under the name by which its container has asked for it."""
         return {service_of(container): _image_of(docker, container) for container in self.containers}
 
 
@@ -61,17 +65,10 @@ class ObservedStack:
 class Stack:
     """A Compose project or a single container, and what haop has added to it."""
 
-    origin: ComposeProject | str  # The project, or the name of the single container.
+    project: ComposeProject
     databases: tuple[Database, ...] = ()
     own_files: OwnFiles = OwnFiles()  # noqa: RUF009 - it is frozen
     override: Override | None = None  # Set if a database is adopted in place.
-
-    @property
-    def project(self) -> ComposeProject:
-        """The Compose project. Raises `Refused` for a single container."""
-        if isinstance(self.origin, str):
-            raise Refused(f"the container {self.origin} belongs to no Compose project")
-        return self.origin
 
     @property
     def database_services(self) -> tuple[str, ...]:
@@ -82,31 +79,22 @@ class Stack:
         """Ask Docker for the containers, also the stopped ones. An adopted service is haop's, and is left out."""
         docker = Docker()
         with closing(docker.client):
-            if isinstance(self.origin, str):
-                newest_first = _containers_named(docker, self.origin)
-            else:
-                newest_first = data_mounts.containers_of(docker, ComposeLocation.of(self.origin))
+            newest_first = data_mounts.containers_of(docker, ComposeLocation.of(self.project))
         return ObservedStack(
             [listed for listed in reversed(newest_first) if ADOPTED_SERVICE_OF not in listed["Labels"]]
         )
 
 
 def service_of(container: Listed) -> str:
-    """Return the service of a container, or its name if Compose has not created it."""
-    return str(container["Labels"].get(SERVICE) or container["Names"][0].lstrip("/"))
+    """Return the service of a container, which is its name if Compose has not created it."""
+    return str(container["Labels"][SERVICE])
 
 
 def mount_sources(container: Listed) -> list[str]:
     """Return the paths and the named volumes that a container mounts."""
     mounts = (mount for mount in container["Mounts"] if mount["Type"] in {"bind", "volume"})
     sources = (mount.get("Name") or mount["Source"] for mount in mounts)
-    return [source for source in sources if not data_mounts.is_anonymous(source)]
-
-
-def _containers_named(docker: Docker, name: str) -> list[dict[str, Any]]:
-    with translate_errors(f"look for the container {name}"):
-        similar = docker.client.containers(all=True, filters={"name": name})
-    return [container for container in similar if f"/{name}" in container["Names"]]
+    return [source for source in sources if not is_anonymous(source)]
 
 
 def _image_of(docker: Docker, container: Listed) -> Image:

@@ -20,10 +20,13 @@ def as_renamed(recorded: ComposeProject, project: Project) -> ComposeProject:
 
 
 def stack_of(project: Project) -> Stack | None:
-    """Return the stack of a project; None if its database is no Compose service of this machine."""
+    """Return the stack of a project; None if its database is no container of the user's on this machine."""
     own_files = OwnFiles.of(project.root, project.spec)
     if container := project.spec.container:
         recorded = PROTECTED_CONTAINER.read(project) or {}
+        if container.name:
+            database = Database(container.name, recorded.get("volume"))
+            return Stack(ComposeProject.around(container.name), (database,), own_files)
         if not (recorded.get("project") and container.service):
             return None
         database = Database(container.service, recorded["volume"])

@@ -28,10 +28,12 @@ def configuration(override: Override, private: Path, *services: str) -> dict[str
         return compose_project.configuration(project, *services)
 
 
-def declarations(override: Override, *other_databases: str) -> DeclaredProject:
+def declarations(
+    override: Override, *other_databases: str, variables: Mapping[str, str] | None = None
+) -> DeclaredProject:
     """Return the services and mounts of the user's own files. Raises `CommandFailed` if Compose cannot read them."""
     with tempfile.TemporaryDirectory() as private, user_project(override, Path(private)) as project:
-        return declared.read(project, override.service, *other_databases)
+        return declared.read(project, override.service, *other_databases, variables=variables)
 
 
 @contextmanager

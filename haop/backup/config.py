@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
@@ -73,6 +73,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
     files: bool | None = None  # of the application: see `haop.backup.files`; None: see `haop.backup.defaults`
     files_seconds: float = 3600.0
     exclude: tuple[str, ...] = ()  # mounts, or paths in them
+    before_snapshot: Mapping[str, str] = field(default_factory=dict)  # a shell command by the service that runs it
     port: int = 0  # the service does not listen
     image: str | None = None  # None: the nodes' image
 
@@ -85,6 +86,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
         files = table.flag("files", default=True)
+        commands = table.table("before_snapshot", required=False)
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
@@ -102,6 +104,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
             files=files if "files" in table.values else None,
             files_seconds=table.duration("files_every", 3600.0),
             exclude=tuple(each.rstrip("/") for each in table.texts("exclude")),
+            before_snapshot={service: commands.text(service, None) or "" for service in commands.values},
         )
         table.close()
         if not is_enabled:

@@ -19,8 +19,8 @@ DRILL_ANSWER = f'set drill_every = "{DRILL_DAYS}d" or "0s" under [offsite]'
 
 def files_obstacle(spec: ClusterSpec) -> str | None:
     """Return why a project cannot back up the application's files; None if it can."""
-    if not (spec.container.service if spec.container else spec.application.service):
-        return "haop knows only the files of a Compose project whose database it protects or has adopted"
+    if not (spec.container or spec.application.service):
+        return "haop knows only the files of a stack whose database it protects, or has adopted as a service"
     if spec.deployment.has_guard and not spec.guard.enabled:
         return "the guard takes the snapshots, and is off"
     return None

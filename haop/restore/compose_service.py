@@ -19,7 +19,7 @@ class ComposeService:
 
 def of(project: Project) -> ComposeService | None:
     """Return the database's service; None for a cluster of `haop init`, and for a container without Compose."""
-    if stack := stack_of(project):
+    if (stack := stack_of(project)) and stack.project.folder:
         return ComposeService(stack.project.name, stack.databases[0].service, stack.project)
     container = project.spec.container
     if not (container and container.project):

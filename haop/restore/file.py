@@ -73,6 +73,7 @@ class PathRestore:
     chosen: Choice
     manifest: Manifest
     place: Place
+    site: ComposeLocation
     around: Surroundings | None = None  # only for a replacement
     is_beside: bool = False  # a whole mount has files, so the place is a new one
 
@@ -110,10 +111,11 @@ class PathRestore:
 
     def lines(self) -> list[str]:
         """Return what the restore will do. Refuses a replacement under a container that haop cannot stop."""
+        dumps = [*choice.dump_ages(self.manifest, str(PurePosixPath(self.place.mount.path, self.place.only)))]
         if not self.around:
-            return [f"restore {self}"]
+            return [f"restore {self}", *dumps]
         place, services = self.place, ", ".join(self.around.users(self.place, self.manifest).services)
-        lines = [f"restore {self}, in place of {place.described()}"]
+        lines = [f"restore {self}, in place of {place.described()}", *dumps]
         lines.append(f"keep the present files as {place.described(place.other_name)}")
         if services:
             lines.append(f"stop {services} after the download, and start {services} again")
@@ -134,7 +136,8 @@ class PathRestore:
             with locks.hold_project(self.project, "restore"):
                 replacement.finish(self.repository, self.project.records, progress)
         place = self.place
-        done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
+        with restore.loaded_dumps(self.repository, self.manifest, place, self.site, progress) as loaded:
+            done = restore.run(self.container, self.chosen, self.manifest, [place], progress, loaded=loaded)
         if not done.found:
             raise self._no_path_error()
         if done.kept:
@@ -146,15 +149,17 @@ class PathRestore:
 
     def _replace(self, around: Surroundings, checks: Preflight, progress: Progress) -> RestoreOutcome:
         place, application = self.place, around.stack
-        done = replacement.run(
-            self.repository,
-            self.chosen,
-            self.manifest,
-            place,
-            around=around,
-            records=self.project.records,
-            progress=progress,
-        )
+        with restore.loaded_dumps(self.repository, self.manifest, place, self.site, progress) as loaded:
+            done = replacement.run(
+                self.repository,
+                self.chosen,
+                self.manifest,
+                place,
+                around=around,
+                records=self.project.records,
+                progress=progress,
+                loaded=loaded,
+            )
         if not done:
             raise self._no_path_error()
         checks.run(Check.SNAPSHOT, lambda: self._remarks(done.files))
@@ -264,6 +269,7 @@ def plan(
             chosen=chosen,
             manifest=manifest,
             place=place,
+            site=site,
             around=around,
             is_beside=is_beside,
         )
@@ -365,6 +371,8 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
     """Return the place that has the path, and the path relative to that place."""
     first, _, rest = os.path.normpath(text).partition("/")
     for place in places:
+        if place.is_volume and is_in(text, place.mount.name) and text.startswith("/"):  # It is an anonymous volume.
+            return place, text.removeprefix(place.mount.name).lstrip("/")
         if place.is_volume and first in {place.mount.name, place.location} and not text.startswith("."):
             return place, rest
     path = Path(os.path.normpath(base.resolve() / os.path.expanduser(text)))  # noqa: PTH111 - it never raises

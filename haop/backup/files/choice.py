@@ -1,4 +1,4 @@
-"""Chooses the snapshots whose files fit the database at a recovery target. Pure."""
+"""Chooses the snapshots whose files fit the database at a recovery target."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -7,13 +7,16 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import pairwise, zip_longest
 
+from haop.application.mount_limits import is_in
 from haop.backup import choice
 from haop.backup.choice import Route, Target
+from haop.backup.files.manifest import ROOT, Manifest
 from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.backup.layout import PROVISIONAL
 from haop.backup.repository import Repository, local_time
 from haop.model.lsn import Lsn
 from haop.model.text import elapsed_seconds
+from haop.system.clock import SYSTEM_CLOCK
 
 DAMAGED = "this snapshot was damaged: some of its files are missing or incomplete"
 
@@ -66,6 +69,14 @@ class Choice:
 def moment(seconds: float) -> str:
     """Format seconds since 1970 in the operator's time zone."""
     return local_time(datetime.fromtimestamp(seconds, UTC))
+
+
+def dump_ages(manifest: Manifest, path: str = ROOT) -> Iterator[str]:
+    """Yield a line for each dump that a restore of this path of the snapshot loads."""
+    for service, dump in manifest.dumps.items():
+        if is_in(dump.folder, path) or is_in(path, dump.folder):
+            age = elapsed_seconds(max(0, int(SYSTEM_CLOCK.now().timestamp() - dump.at)))
+            yield f"the database of {service} comes from its dump of {moment(dump.at)}, {age} ago"
 
 
 def of_cluster(snapshots: Sequence[Snapshot], cluster_id: str | None, begun: datetime | None) -> list[Snapshot]:

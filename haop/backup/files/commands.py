@@ -96,7 +96,7 @@ def _require_complete(task: Task, taken: Taken, status: Status) -> None:
         raise Degraded(findings.damage(status), hint=findings.damage_hint(status))
     if new_mounts := task.new_mounts(status, task.containers()):
         message = f"the snapshot of the application's files lacks new mounts: {', '.join(new_mounts)}"
-        raise Degraded(message, hint=mounts.new_mounts_hint(new_mounts))
+        raise Degraded(message, hint=mounts.new_mounts_hint())
     if problems := [*taken.problems, *(contents.loss for contents in taken.lacking)]:
         message = f"the snapshot of the application's files is not complete: {'; '.join(problems)}"
         hint = findings.emptied_hint(taken.lacking[-1]) if taken.lacking else "haop explain file-backup-failed"

@@ -13,11 +13,12 @@ from typing import Any
 
 from haop.application import compose_project, data_mounts, declared, path_origins
 from haop.application.compose_project import ComposeProject
+from haop.application.containers import environment
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits, is_below, is_in
-from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.mount_names import COMPOSE_FOLDER, is_anonymous
 from haop.application.omissions import Omission
 from haop.application.stack import Listed
 from haop.application.users import service_users
@@ -45,6 +46,7 @@ class Container:
     pid: int = 0
     users: tuple[int, ...] = ()
     data: DataDirectory | None = None  # Only a database has one.
+    wal_folder: str = ""  # That is a path in the container, if the database keeps its WAL apart from its data.
 
     @property
     def service(self) -> str:
@@ -72,6 +74,7 @@ def observe(docker: Docker, containers: Sequence[Listed], databases: Collection[
             pid=details["State"]["Pid"],
             users=tuple(service_users(docker, {}, [listed])),
             data=DataDirectory.of_container(details) if listed["Labels"][SERVICE] in databases else None,
+            wal_folder=environment(details).get("POSTGRES_INITDB_WALDIR", ""),
         )
         for listed, details in inspected
     )
@@ -142,7 +145,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
     mounts, real_folders = list[DeclaredMount](), dict[str, str]()
     services, users = {**known.services}, {**layout.users}
     for container in current:
-        for listed in filter(_has_name, container.listed["Mounts"]):
+        for listed in filter(_has_files, container.listed["Mounts"]):
             mount = _declared(listed, container, layout, project, observed)
             if listed["Type"] == "bind":
                 mount = _with_real_folder(mount, listed, container, site, real_folders)
@@ -164,6 +167,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
     return replace(
         layout.with_databases(databases),
         project=project,
+        has_compose_files=layout.has_compose_files or bool(deployment),
         deployed_at=deployed_at,
         declared=replace(known, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
         limits=limits,
@@ -175,7 +179,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
 def _service_keys(container: Container, known: Mapping[str, Any]) -> dict[str, Any]:
     """Return the image and the volumes of a container's service, in the form of a Compose file."""
     volumes = {volume["target"]: volume for volume in known.get("volumes", ())}
-    for mount in filter(_has_name, container.listed["Mounts"]):
+    for mount in filter(_has_files, container.listed["Mounts"]):
         volumes[mount["Destination"]] = {"target": mount["Destination"], "read_only": not mount["RW"]}
     return {"image": container.image, "volumes": [*volumes.values()]}
 
@@ -185,8 +189,8 @@ def _project(labels: Mapping[str, str]) -> ComposeProject:
     return ComposeProject(name=labels[_PROJECT], folder=labels.get(_FOLDER, ""), files=files, env_files=env_files)
 
 
-def _has_name(mount: Listed) -> bool:
-    return mount["Type"] == "bind" or (mount["Type"] == "volume" and not data_mounts.is_anonymous(mount["Name"]))
+def _has_files(mount: Listed) -> bool:
+    return mount["Type"] in {"bind", "volume"}
 
 
 def _order(mount: DeclaredMount) -> tuple[str, str, str]:
@@ -200,6 +204,9 @@ def _declared(
     started = _project(container.listed["Labels"])
     folder = started.folder or project.folder
     site, origin = ComposeLocation(folder, project.name), mount.get("Name") or os.path.normpath(mount["Source"])
+    if is_anonymous(origin):
+        name = data_mounts.anonymous_volume_name(mount, container.listed)
+        return DeclaredMount(service=container.service, target=mount["Destination"], source=origin, key=name)
     is_unseen = mount["Type"] == "bind" and not os.path.lexists(origin)  # Docker may run in a virtual machine.
     for known in layout.declared.mounts:
         if known.service != container.service or not known.source:
@@ -208,7 +215,12 @@ def _declared(
             return known if known.is_file else replace(known, target=mount["Destination"])
     new = DeclaredMount(service=container.service, target=mount["Destination"], source=origin)
     if mount["Type"] == "bind":
-        return replace(new, source=_as_written(origin, replace(project, folder=folder), layout.home))
+        is_declared = layout.has_compose_files
+        return (
+            replace(new, source=_as_written(origin, replace(project, folder=folder), layout.home))
+            if is_declared
+            else new
+        )
     volume = observed.volumes.get(origin, {})
     labels, options = volume.get("Labels") or {}, volume.get("Options") or {}
     is_own = labels.get(_PROJECT) == project.name and _KEY in labels
@@ -269,16 +281,17 @@ def _remaining(
         if (mount.service, mount.target) in places:
             continue
         location = site.locate(mount.source)
+        is_path = location.startswith("/")
         if successor := by_name.get(mount.name):
             yield replace(successor, service=mount.service, target=mount.target)
-        elif mount.service not in services or not location.startswith("/") or os.path.lexists(location):
+        elif mount.service not in services or (os.path.lexists(location) if is_path else not is_anonymous(location)):
             yield mount
 
 
 def _limits_in(project: ComposeProject, layout: Layout) -> MountLimits:
     """Return the limits for the project's folder. A release may have a copy of haop's folder, or a link to it."""
     folder = os.path.realpath(project.folder)
-    limits, own = replace(layout.limits, folder=folder), f"{folder}/{layout.own_folder}"
+    limits, own = replace(layout.limits, folder=folder, is_for_snapshots=True), f"{folder}/{layout.own_folder}"
     if layout.own_folder and os.path.exists(f"{own}/{CONFIG}"):  # noqa: PTH110 - it never raises
         return replace(limits, closed={**limits.closed, own: Omission.HAOP_FILES})
     return limits
@@ -296,6 +309,12 @@ def _with_closed_data(
         for mount in server.listed["Mounts"]:
             if mount["Source"] == data.volume:
                 limits = limits.with_data(replace(data, volume=_real_folder(mount, server)))
+        around_wal = (mount for mount in server.listed["Mounts"] if is_in(server.wal_folder, mount["Destination"]))
+        if mount := max(around_wal, key=lambda mount: len(mount["Destination"]), default=None):
+            wal = DataDirectory(
+                mount.get("Name") or mount["Source"], os.path.relpath(server.wal_folder, mount["Destination"])
+            )
+            limits = limits.with_data(wal) if wal.volume != data.volume else limits
     # A renamed folder has taken the data along, but a container or a record still names their former path.
     for source in (mount.source for mount in mounts if mount.source.startswith("./")):
         if data.volume.endswith(f"/{os.path.normpath(source)}"):

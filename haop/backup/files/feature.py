@@ -85,10 +85,15 @@ class FileBackupFeature(Feature):
         from haop.backup.files.status import StatusStore
 
         recorded = StatusStore.of(cluster.project).read()
+        selection = recorded.latest
         if task := task_of(cluster):
             recorded = replace(recorded, new_mounts=task.new_mounts(recorded, task.containers()))
+            selection = task.latest(recorded)
         is_local = bool(task) or not cluster.project.spec.hosts
-        return findings.assess(recorded, archive.files_seconds, time.time(), is_local=is_local)
+        return (
+            *findings.assess(recorded, archive.files_seconds, time.time(), is_local=is_local),
+            *findings.of_unsaved(selection.unsaved if selection else {}),
+        )
 
     def acknowledge_alone(self, project: Project) -> Iterable[str]:
         """Accept that mounts were emptied, and return a line for each loss."""

@@ -1,7 +1,7 @@
 """The findings about the backup of the application's files. Pure."""
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 
 from haop.backup.files.choice import moment
@@ -77,7 +77,20 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             code="file-backup-new-mount",
             severity=Severity.WARNING,
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
-            hint=new_mounts_hint(status.new_mounts, where or "run: "),
+            hint=new_mounts_hint(where or "run: "),
+        )
+
+
+def of_unsaved(unsaved: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield the finding about the mounts that haop cannot save, and that the owner has not excluded."""
+    if unsaved:
+        yield Finding(
+            code="file-backup-unsaved",
+            severity=Severity.INFO,
+            message=f"haop cannot back up {', '.join(f'{name} ({why})' for name, why in unsaved.items())}",
+            hint=Hint(
+                "move those files, or add their names to exclude under [backup] in haop.toml; then: haop up", "up"
+            ),
         )
 
 

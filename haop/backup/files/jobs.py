@@ -3,7 +3,7 @@
 import json
 import os
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
@@ -19,6 +19,8 @@ from haop.backup.files.protocol import (
     JOB_FILE,
     JOB_MARK,
     WORK,
+    Attach,
+    Fetch,
     FindDeleted,
     FindFiles,
     ListSnapshots,
@@ -136,7 +138,21 @@ class FileRepository:
         """
         with ExitStack() as stack:
             running = self.start(stack, job, report, read_only=read_only or {}, writable=writable or {})
-            return _result(running, result, report)
+            return _result(running.lines, running, result, report)
+
+    def send(self, job: Attach, content: Iterable[bytes], report: Callable[[str], None]) -> str:
+        """Run a job with this input, as `run` does."""
+        with ExitStack() as stack:
+            running = self.start(stack, job, report, read_only={}, writable={})
+            running.send(content)
+            return _result(running.lines, running, str, report)
+
+    def receive(self, job: Fetch, report: Callable[[str], None]) -> Iterator[bytes]:
+        """Run a job whose output is data, and yield those. Its result is the last line of its errors."""
+        with ExitStack() as stack:
+            running = self.start(stack, job, report, read_only={}, writable={})
+            yield from running.chunks
+            _result([running.last_error], running, bool, report)
 
     def start(
         self,
@@ -164,7 +180,7 @@ class FileRepository:
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
     ) -> file_workers.Worker:
         is_reading = isinstance(
-            job, ListSnapshots | ReadManifest | Restore | Survey | FindDeleted | FindFiles | Swap | Settle
+            job, ListSnapshots | ReadManifest | Restore | Survey | FindDeleted | FindFiles | Swap | Settle | Fetch
         )
         if not is_reading:
             name, cache = container_name(self.cluster), cache_volume(self.cluster)
@@ -192,6 +208,7 @@ class FileRepository:
             scratch=(WORK, ROOT),
             hostname=self.cluster_id,
             is_urgent=is_reading,  # the operator waits for a restore
+            has_input=isinstance(job, Attach),
             environment={"PYTHONPATH": f"{WORK}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **guard.time_scale()},
         )
 
@@ -209,12 +226,18 @@ class SharedContainer:
         self._job_number = 0  # of the running container's latest job
 
     def run(
-        self, job: Any, result: type[T], report: Callable[[str], None], *, writable: Mapping[str, str] | None = None
+        self,
+        job: Any,
+        result: type[T],
+        report: Callable[[str], None],
+        *,
+        read_only: Mapping[str, str] | None = None,
+        writable: Mapping[str, str] | None = None,
     ) -> T:
         """Run a job that does not write to the repository, as `FileRepository.run` does."""
-        if not self._writable or (writable and writable != self._writable):
+        if read_only or not self._writable or (writable and writable != self._writable):
             self.close()
-            return self._repository.run(job, result, report, writable=writable)
+            return self._repository.run(job, result, report, read_only=read_only, writable=writable)
         if self._running:
             self._job_number += 1
             self._running.put(self._repository.request(job, self._job_number, is_shared=True))
@@ -223,7 +246,7 @@ class SharedContainer:
             self._running = self._repository.start(
                 self._stack, job, report, read_only={}, writable=self._writable, is_shared=True
             )
-        return _result(self._running, result, report)
+        return _result(self._running.lines, self._running, result, report)
 
     def provide_image(self, progress: Progress) -> None:
         self._repository.provide_image(progress)
@@ -234,10 +257,10 @@ class SharedContainer:
         self._stack.close()
 
 
-def _result[T](running: RunningWorker, kind: type[T], report: Callable[[str], None]) -> T:
+def _result[T](lines: Iterable[bytes | str], running: RunningWorker, kind: type[T], report: Callable[[str], None]) -> T:
     """Wait for the end of a container's job, and return its result."""
     answer = dict[str, Any]()
-    for line in running.lines:
+    for line in lines:
         with suppress(ValueError):  # a kill has cut the line short
             answer.update(json.loads(line))
         if "progress" in answer:

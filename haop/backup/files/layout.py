@@ -25,6 +25,7 @@ class Layout:
     """The application on this machine. The names of the fields, and those within them, are a stored format."""
 
     project: ComposeProject
+    has_compose_files: bool = True  # A tool such as Portainer keeps them where haop cannot read them.
     deployed_at: float = 0  # When the container that has named the project was created.
     declared: DeclaredProject  # Each service has only its image and its volumes.
     database: str = ""  # The service of the first database; empty if the stack has none.
@@ -32,7 +33,6 @@ class Layout:
     further_databases: Mapping[str, DataDirectory] = field(default_factory=dict)
     limits: MountLimits
     users: Mapping[str, tuple[int, ...]]  # The user IDs of each service.
-    anonymous: tuple[str, ...] = ()  # Services without a container will get these volumes from their images.
     inputs: tuple[str, ...] = ()  # The files that Compose reads; a variable of the operator's shell may name one.
     # By a mount's path: the folder that a running container still has, although that path now leads to another one.
     earlier_folders: Mapping[str, str] = field(default_factory=dict)

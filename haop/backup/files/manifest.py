@@ -5,12 +5,14 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.application.docker_record import DockerRecord
 from haop.model.application_report import Image
 
 ROOT = "/files"  # of each snapshot
 MANIFEST = f"{ROOT}/manifest.json"
 SQLITE_COPIES = f"{ROOT}/sqlite"  # it repeats the paths below `ROOT`
 CONFIGURATION = "com.docker.compose.config-hash"  # a container's label
+MYSQL, POSTGRES, REDIS = "mysql", "postgres", "redis"  # the kinds of dumps
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,11 +36,32 @@ class Mount:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Dump:
+    """A consistent copy of a service's database, which the snapshot has in place of the server's live files."""
+
+    kind: str
+    at: float
+    top: str  # the snapshot's path of the mount with those files
+    target: str  # that mount's path in the container
+    subpath: str = ""  # the part of the volume that the container has
+    live: tuple[str, ...]  # patterns below `top`; for Redis the first one is its append-only file
+    snapshot: str = ""  # the attachment with the dump
+    bytes: int = 0
+    rdb_file: str = ""  # Redis has no attachment, but this file below `top`
+
+    @property
+    def folder(self) -> str:
+        """The snapshot's path of the folder with the live files."""
+        return str(PurePosixPath(self.top, self.live[0]).parent)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
     """The application at the time of a snapshot."""
 
     project: dict[str, Any]  # the fields of `ComposeProject`
     project_name: str  # as `DeclaredProject` has it
+    has_compose_files: bool = True  # Without them on the machine's disk, the stack returns from Docker's record alone.
     database: str = ""  # The service of the first database; empty if the stack has none.
     further_databases: tuple[str, ...] = ()
     data_path: str = "."  # of its `PGDATA` in its volume; any other than "." leaves room for the application's files
@@ -57,6 +80,21 @@ class Manifest:
     path_checksums: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # of the mounts with few files
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
+    earlier_copies: Mapping[str, str] = field(default_factory=dict)  # the snapshot with the copy of a SQLite file
+    docker: DockerRecord = DockerRecord()  # noqa: RUF009 - it is frozen
+    stored_images: Mapping[str, str] = field(default_factory=dict)  # the attachment of each image, by the image's ID
+    dumps: Mapping[str, Dump] = field(default_factory=dict)  # by service
+
+    @property
+    def live_files(self) -> list[tuple[str, str]]:
+        """The files that the dumps replace: a mount's path, and a pattern below it."""
+        return [(dump.top, pattern) for dump in self.dumps.values() for pattern in dump.live]
+
+    @property
+    def needed_snapshots(self) -> list[str]:
+        """The IDs of the other snapshots that a restore of this one reads."""
+        dumps = (dump.snapshot for dump in self.dumps.values() if dump.snapshot)
+        return sorted({*self.stored_images.values(), *dumps, *self.earlier_copies.values()})
 
     @property
     def databases(self) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from haop.application.mount_limits import is_below, is_in
 from haop.application.stack import Stack
 from haop.application.stopping import await_dependencies
 from haop.backup.files.restore import Place
-from haop.clients.docker import file_workers, other_project
+from haop.clients.docker import file_workers, listing, other_project
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
@@ -20,7 +20,6 @@ from haop.clients.docker.volumes import INTERNAL
 from haop.errors import Refused
 from haop.system.tolerance import tolerated
 
-_PROJECT, _ONE_OFF = "com.docker.compose.project", "com.docker.compose.oneoff"
 _OF_HAOP = frozenset({IDENTITY, INTERNAL, ADOPTED_SERVICE_OF})
 
 
@@ -48,21 +47,23 @@ def find(place: Place, stack: Stack, bound: Mapping[str, str], *, is_sqlite: boo
     docker, users = Docker(), Users({}, set(), set())
     with closing(docker.client), translate_errors("list containers"):
         listed = [each for each in docker.client.containers(all=True) if _OF_HAOP.isdisjoint(each["Labels"])]
+        own = {entry["Id"]: entry["Labels"][SERVICE] for entry in listing.services_of(docker.client, project)}
         folder = file_workers.volume_folder(docker, place.location) if place.is_volume else None
         for container in listed:
-            labels, name = container["Labels"], container["Names"][0].lstrip("/")
+            service, name = own.get(container["Id"], ""), container["Names"][0].lstrip("/")
             if not (mounts := [*_overlapping(container, place, folder, bound)]):
                 continue
-            is_own = labels.get(_PROJECT) == project and labels.get(_ONE_OFF) == "False"
-            if is_own and is_sqlite:
-                _require_no_journal(docker, container, [mount for source, mount in mounts if source == place.wanted])
-            if is_own and labels[SERVICE] in databases:
+            if service and is_sqlite:
+                _require_no_journal(
+                    docker, container, service, [mount for source, mount in mounts if source == place.wanted]
+                )
+            if service in databases:
                 if any(is_in(source, place.wanted) and not mount["RW"] for source, mount in mounts):
                     users.others.add(name)
-            elif is_own and other_project.runs(container):
-                users.running[container["Id"]] = labels[SERVICE]
-            elif is_own:
-                users.idle.add(labels[SERVICE])
+            elif service and other_project.runs(container):
+                users.running[container["Id"]] = service
+            elif service:
+                users.idle.add(service)
             elif other_project.runs(container) and any(mount["RW"] for _, mount in mounts):
                 raise Refused(
                     f"the container {name} can write to {place.wanted}, and is no service of {project}",
@@ -73,10 +74,9 @@ def find(place: Place, stack: Stack, bound: Mapping[str, str], *, is_sqlite: boo
     # A container that shares the network of another one loses it when that one stops.
     shared = {f"container:{each}" for each in users.running}
     for container in filter(other_project.runs, listed):
-        labels = container["Labels"]
-        is_own = labels.get(_PROJECT) == project and labels.get(_ONE_OFF) == "False"
-        if is_own and labels[SERVICE] not in databases and container["HostConfig"]["NetworkMode"] in shared:
-            users.running[container["Id"]] = labels[SERVICE]
+        service = own.get(container["Id"], "")
+        if service and service not in databases and container["HostConfig"]["NetworkMode"] in shared:
+            users.running[container["Id"]] = service
     return users
 
 
@@ -113,9 +113,11 @@ def _overlapping(
             yield source, mount
 
 
-def _require_no_journal(docker: Docker, container: Mapping[str, Any], mounts: Collection[Mapping[str, Any]]) -> None:
+def _require_no_journal(
+    docker: Docker, container: Mapping[str, Any], service: str, mounts: Collection[Mapping[str, Any]]
+) -> None:
     """Refuse if a container has mounted only the SQLite file, so that it has the file's journal to itself."""
-    name, service = container["Names"][0].lstrip("/"), container["Labels"][SERVICE]
+    name = container["Names"][0].lstrip("/")
     for path in (mount["Destination"] + suffix for mount in mounts for suffix in ("-wal", "-journal")):
         if file_workers.has_path(docker, container["Id"], path):
             raise Refused(

@@ -4,15 +4,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from haop.application import sizes
-from haop.application.mount_names import COMPOSE_FOLDER, unused_entries
+from haop.application.mount_names import COMPOSE_FOLDER, image_name, unused_entries
 from haop.application.omissions import Omission
 from haop.application.sizes import Size
-from haop.application.stack import Stack
+from haop.application.stack import Stack, service_of
 from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.backup.files import mounts
 from haop.backup.files.manifest import outermost
 from haop.backup.files.records import Selection
 from haop.backup.files.selection import EXCLUDED
+from haop.clients.docker import image_archives
+from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError, Refused
 from haop.model.text import abridged_list, one_line, size
 
@@ -26,10 +28,11 @@ class FilesPlan:
     selection: Selection
     exclude: Sequence[str]
     sizes: Mapping[str, Size]  # of the folders and volumes, by name
+    image_bytes: Mapping[str, int]  # before compression, and with the layers that they share
 
     @property
     def bytes(self) -> int:
-        return sum(measured.bytes for measured in self.sizes.values())
+        return sum(measured.bytes for measured in self.sizes.values()) + sum(self.image_bytes.values())
 
     def lines(self) -> Iterator[str]:
         """Yield the lines of the plan."""
@@ -46,8 +49,12 @@ class FilesPlan:
         yield from (f"not backed up: {entry} ({EXCLUDED})" for entry in self.exclude)
         if files := [f"{name}/{path}" for name, each in self.sizes.items() for path in each.sqlite_files]:
             yield f"SQLite makes a consistent copy of: {abridged_list(files, len(files))}"
-        if names := [name for name, each in self.sizes.items() if each.has_database or name in selection.databases]:
-            yield f"other databases are read while in use, and may be inconsistent: {', '.join(names)}"
+        if self.image_bytes:
+            names = ", ".join(f"{name} ({size(count)})" for name, count in self.image_bytes.items())
+            yield f"once, and smaller when compressed: {names}"
+        if not selection.manifest.has_compose_files:
+            names = ", ".join(selection.services)
+            yield f"this disk has no Compose files of {names}, so they come back as Docker shows them"
 
 
 def make(stack: Stack, repository: str, exclude: Sequence[str], image: str) -> FilesPlan:
@@ -55,7 +62,7 @@ def make(stack: Stack, repository: str, exclude: Sequence[str], image: str) -> F
     selection = mounts.select(stack, repository, exclude, None)
     manifest = selection.manifest
     names = [each.name for each in manifest.mounts]
-    if unused := unused_entries(exclude, [*names, *selection.omitted]):
+    if unused := unused_entries(exclude, selection.excludable):
         hint = f"name one of these, or a path in one, such as ./logs: {', '.join(names)}"
         raise Refused(f"cannot exclude {unused[0]}: the application has no such mount", hint=hint)
     folders = tuple(SyncedMount(name=each.name, location=each.location) for each in manifest.mounts if not each.is_file)
@@ -67,6 +74,15 @@ def make(stack: Stack, repository: str, exclude: Sequence[str], image: str) -> F
         private_prefixes=selection.private_prefixes,
     )
     try:
-        return FilesPlan(selection, exclude, sizes.measure(measured, exclude, image))
+        return FilesPlan(selection, exclude, sizes.measure(measured, exclude, image), _image_bytes(stack, exclude))
     except HaopError as error:
         raise Refused(error.message, hint="to do without them: --no-backup-files") from error
+
+
+def _image_bytes(stack: Stack, exclude: Sequence[str]) -> dict[str, int]:
+    """Return the size of each image, by the entry of `exclude` for the first service that runs it."""
+    docker, by_id = Docker(), dict[str, str]()
+    for container in stack.observe().containers:
+        if (name := image_name(service_of(container))) not in exclude:
+            by_id.setdefault(container["ImageID"], name)
+    return {name: image_archives.size(docker, id_) or 0 for id_, name in by_id.items()}

@@ -23,6 +23,10 @@ REPLACES = "replaces"  # the ID of an attempt whose manifest lacks problems; a s
 PREVIOUS = "previous"  # the ID of the snapshot before it: after a correction of the clock, that has a later time
 WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
 
+INTERIM, DEPLOYED = "interim", "deployed"  # It is one between the hourly ones; it is the first after a deployment.
+ATTACHMENT, ATTACHED_FILE = "attachment", "/attachment"  # This is an image or a dump; see `attachments.py`.
+NEEDS = "needs"  # the IDs of `Manifest.needed_snapshots`, joined by "+"
+
 
 class SnapshotsLost(HaopError):
     """Objects of the repository are gone. The job has changed nothing, so that the loss is recorded first."""
@@ -50,6 +54,30 @@ class Inspect:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Opening:
+    """How a job that stores a snapshot opens the repository."""
+
+    is_behind_closed_folder: bool = False  # see `Selection`
+    takes_over: bool = False  # This machine has just become production, so any lock is that of its predecessor.
+    inspection: Inspect | None = Inspect()  # None during a repair, which stores the missing data again
+
+
+@dataclass(frozen=True, slots=True)
+class Attach:
+    """Store the container's input. The result is the ID of its snapshot."""
+
+    name: str
+    opening: Opening
+
+
+@dataclass(frozen=True, slots=True)
+class Fetch:
+    """Write an attachment to the container's output, and the result to its errors."""
+
+    snapshot: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Take:
     """Take a snapshot. The result is `Taken`."""
 
@@ -64,9 +92,8 @@ class Take:
     missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
     rereads: bool = False  # also unchanged files
     checks: bool = False  # the repository's structure afterwards
-    is_behind_closed_folder: bool = False  # see `Selection`
-    takes_over: bool = False  # This machine has just become production, so any lock is that of its predecessor.
-    inspection: Inspect | None = Inspect()  # None during a repair, which stores the missing data again
+    opening: Opening = Opening()
+    removed_services: tuple[str, ...] = ()  # They have no container, so their record comes from the snapshot before.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +110,7 @@ class Taken:
     files: int
     bytes: int
     sqlite_files: tuple[str, ...]
+    waiting_sqlite_files: tuple[str, ...] = ()  # those with a copy for which their writers have to wait
     contents: tuple[Contents, ...]
     emptied: tuple[Contents, ...]  # since the snapshot before
     lacking: tuple[Contents, ...]  # of these and of the earlier ones: those whose files are not back
@@ -106,6 +134,9 @@ class Prune:
     """Remove the expired snapshots. The result is their number."""
 
     keep_seconds: float
+    held: tuple[
+        float, ...
+    ] = ()  # the times of the last snapshots of emptied mounts, which stay even if they are interim
     backups: tuple[RetainedBackup, ...] = ()  # Empty if there is no database, or its backups are on another machine.
     moments: tuple[float, ...] = ()  # further times whose snapshots stay beyond `keep_seconds`
 
@@ -193,6 +224,7 @@ class Restore:
     only_additions: bool
     is_resumable: bool  # a failure leaves the downloads for the next attempt
     refills: tuple[Refill, ...] = ()
+    loaded: Mapping[str, str] = field(default_factory=dict)  # the container's folder with the loaded dump of a service
     stages_only: bool = False  # the files stay in the staging folder, for a `Swap`
     user: int  # this machine's operator
     group: int

@@ -1,12 +1,13 @@
 """What the backup of the application's files stores among the records."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.application.mount_names import image_name
 from haop.backup.files.emptied import Contents
-from haop.backup.files.manifest import Manifest
+from haop.backup.files.manifest import Dump, Manifest
 from haop.core.state.record import Deleted, Record
 from haop.model.application_report import Image
 
@@ -21,16 +22,30 @@ class Selection:
     omitted: Mapping[str, str]  # the other mounts by name, with the reason
     known: tuple[str, ...]  # the paths and volumes that are no new mounts
     closed: Mapping[str, str]  # the data, backups and folders of this cluster and of its predecessors
-    databases: tuple[str, ...]  # the names of the mounts of services such as Redis
+    unsaved: Mapping[str, str] = field(default_factory=dict)  # those omitted ones whose files a restore would lack
+    services: tuple[str, ...] = ()  # that the Compose files or the containers have
     machine: str = ""
     repository: str | None = None  # the folder for backups on this machine
     is_behind_closed_folder: bool = False  # Other users cannot reach that folder, whatever its mode is.
     layout: dict[str, Any] = field(default_factory=dict)  # the fields of `Layout`; 0.5.0 did not store them
 
+    @property
+    def excludable(self) -> list[str]:
+        """The names that `exclude` takes: those of all mounts, and of the images."""
+        return [*(mount.name for mount in self.manifest.mounts), *self.omitted, *map(image_name, self.services)]
+
     def includes(self, location: str) -> bool:
         """Return whether a path or a volume is backed up, as a mount or as a part of one."""
         is_below = PurePosixPath(location).is_relative_to
         return any(is_below(each.location) for each in self.manifest.mounts) and not any(map(is_below, self.private))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Watch:
+    """Where haop looks for changes since the newest snapshot."""
+
+    mounts: Mapping[str, str]  # the snapshot's path of each volume and path of the machine
+    ignored: tuple[str, ...]  # patterns of the snapshot's paths
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +58,9 @@ class Status:
     resumed_at: float = 0  # by `haop up`
     attempted_at: float = 0
     taken_at: float = 0  # when the job of the newest snapshot began
+    renewed_at: float = 0  # likewise of the newest one that is no interim snapshot, and so has new dumps
+    looked_at: float = 0  # for changes; the end of a snapshot counts too
+    watch: Watch | None = None
     listed_at: float = 0  # that snapshot's own time, by which a restore names it
     snapshot: str = ""  # its ID
     checked_at: float = 0
@@ -54,7 +72,11 @@ class Status:
     latest: Selection | None = None  # the mounts of the newest snapshot
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)
+    stored_images: Mapping[str, str] = field(default_factory=dict)  # see `Manifest`
+    dumps: Mapping[str, Dump] = field(default_factory=dict)  # likewise
+    dump_problems: Mapping[str, str] = field(default_factory=dict)  # by service
     sqlite_files: tuple[str, ...] = ()
+    sqlite_copies: Mapping[str, str] = field(default_factory=dict)  # the snapshot with a copy that made writers wait
     contents: tuple[Contents, ...] = ()  # of the newest snapshot
     emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
     names_loss: bool = False  # the newest snapshot lacks their files, and a restore of it says so
@@ -71,6 +93,10 @@ class Status:
     def snapshot_at(self) -> float:
         """The time of the newest snapshot; 0 if there is none."""
         return max(self.taken_at, self.listed_at) if self.taken_at else 0
+
+    def without_snapshots(self) -> Status:
+        """Return the status of a repository that lacks the snapshots so far, and their attachments."""
+        return replace(self, taken_at=0, snapshot="", damage="", stored_images={}, dumps={}, sqlite_copies={})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

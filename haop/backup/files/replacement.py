@@ -97,6 +97,7 @@ def run(
     around: Surroundings,
     records: Path,
     progress: Progress,
+    loaded: Mapping[str, str] | None = None,
 ) -> Replaced | None:
     """Replace the place's wanted path, and keep the present files under the place's other name.
 
@@ -105,7 +106,7 @@ def run(
     record = _record(place, around.stack.project.name)
     REPLACEMENT.write(records, record)
     try:
-        files = restore.run(repository, chosen, manifest, [place], progress, stages_only=True)
+        files = restore.run(repository, chosen, manifest, [place], progress, stages_only=True, loaded=loaded)
         if not files.found:
             return None
         users = around.users(place, manifest)  # the download may have taken hours

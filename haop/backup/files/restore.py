@@ -1,16 +1,18 @@
 """Finds the places of a snapshot's mounts on this machine, and restores files there without replacing any."""
 
 import os
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 
-from haop.application import data_mounts
+from haop.application import data_mounts, recreation
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below
+from haop.application.recreation import FOLDER, Renaming
 from haop.backup.files.choice import Choice
+from haop.backup.files.dumps import loading
 from haop.backup.files.jobs import FileRepository, SharedContainer
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.mounts import operator_ids
@@ -111,8 +113,41 @@ def places(manifest: Manifest, site: ComposeLocation) -> list[Place]:
         # By the text first: the application may have replaced an inner mount with a link to any folder.
         if {written, site.real(mount.source)}.isdisjoint(carried):
             labels = {"com.docker.compose.project": site.project, "com.docker.compose.volume": mount.name}
-            found.append(Place(mount, site.real(mount.source), {} if mount.is_external else labels))
+            if recorded := manifest.docker.volumes.get(mount.location):
+                labels = recreation.labels_of(recorded, manifest.project["name"], site.project)
+            elif mount.is_external:
+                labels = {}
+            found.append(Place(mount, site.real(mount.source), labels))
     return found
+
+
+def renaming(manifest: Manifest, site: ComposeLocation) -> Renaming:
+    """Return the names and paths that the mounts of a snapshot's containers have at a site."""
+    recorded = {details["Config"]["Labels"].get(FOLDER) for details in manifest.docker.containers} - {None}
+    folders = dict.fromkeys(recorded, site.folder) if manifest.has_compose_files else {}
+    volumes = {}
+    for mount in manifest.mounts:
+        if not mount.location.startswith("/"):
+            volumes[mount.location] = site.locate(mount.source)
+            continue
+        folders[mount.location] = site.locate(mount.source)
+        if mount.source.startswith("../"):  # A container has the path before its links are resolved.
+            folders |= {os.path.normpath(f"{folder}/{mount.source}"): site.locate(mount.source) for folder in recorded}
+    return Renaming(project=site.project, volumes=volumes, folders=folders)
+
+
+@contextmanager
+def loaded_dumps(
+    repository: FileRepository, manifest: Manifest, place: Place, site: ComposeLocation, progress: Progress
+) -> Iterator[dict[str, str]]:
+    """Load the dumps that a place needs, and yield the temporary volume of each by its service."""
+    with ExitStack() as stack:
+        volumes = {}
+        for service in loading.within(manifest, str(PurePosixPath(place.mount.path, place.only))):
+            with progress.step(f"load the dump of {service}") as report:
+                server = loading.loaded(repository, manifest, service, renaming(manifest, site), report)
+                volumes[service] = stack.enter_context(server)
+        yield volumes
 
 
 def mount_points(targets: Sequence[Place]) -> dict[str, str]:
@@ -131,8 +166,13 @@ def run(
     is_resumable: bool = False,
     stages_only: bool = False,
     refills: Sequence[Refill] = (),
+    loaded: Mapping[str, str] | None = None,
 ) -> RestoredFiles:
-    """Restore the chosen files into their places. The result's paths are those of this machine."""
+    """Restore the chosen files into their places. The result's paths are those of this machine.
+
+    `loaded` has the volume with the loaded dump of a service; the files of any other dump stay missing.
+    """
+    dumps = {volume: f"/dumps/{volume}" for volume in (loaded or {}).values()}
     for place in targets:
         _create(place)
     folders = mount_points(targets)
@@ -156,13 +196,14 @@ def run(
         only_additions=only_additions,
         is_resumable=is_resumable,
         refills=tuple(refills),
+        loaded={service: dumps[volume] for service, volume in (loaded or {}).items()},
         stages_only=stages_only,
         user=user,
         group=group,
     )
     title = "download the files" if stages_only else "restore the files"
     with progress.step("add the last uploads" if only_additions else title) as report:
-        done = repository.run(job, RestoredFiles, report, writable=folders)
+        done = repository.run(job, RestoredFiles, report, read_only=dumps, writable=folders)
     kept = (
         folder + path.removeprefix(inner)
         for path in done.kept

@@ -16,18 +16,18 @@ _LONGEST_GAP_SECONDS = 2 * DAY  # Two backups are at most this far apart, beyond
 
 def for_backups(archive: Archive, held: Collection[float], backups: Iterable[Iterable[RetainedBackup]]) -> Prune:
     """Keep what a restore from any backup of any database needs. `backups` has those of each database."""
-    return Prune(keep_seconds=_keep_seconds(archive), backups=tuple(chain.from_iterable(backups)), moments=tuple(held))
+    return Prune(keep_seconds=_keep_seconds(archive), backups=tuple(chain.from_iterable(backups)), held=tuple(held))
 
 
 def for_unknown_backups(archive: Archive, held: Collection[float], now: float) -> Prune:
     """Keep what the backups on another machine may need, back to the backup from which the kept period starts."""
     keep_seconds = _keep_seconds(archive) + archive.skipped_seconds + _LONGEST_GAP_SECONDS
-    return Prune(keep_seconds=keep_seconds, moments=(*_long_term_moments(archive, now), *held))
+    return Prune(keep_seconds=keep_seconds, moments=_long_term_moments(archive, now), held=tuple(held))
 
 
 def without_database(archive: Archive, held: Collection[float], now: float) -> Prune:
     """Keep the snapshots of the kept period, and those for the weeks and months beyond it."""
-    return Prune(keep_seconds=_keep_seconds(archive), moments=(*_long_term_moments(archive, now), *held))
+    return Prune(keep_seconds=_keep_seconds(archive), moments=_long_term_moments(archive, now), held=tuple(held))
 
 
 def parse(lines: Iterable[str]) -> tuple[RetainedBackup, ...]:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from haop.backup.files import changes
 from haop.backup.files.database_backups import DatabaseBackups, have_other_data
 from haop.backup.files.records import Status
 from haop.backup.files.retention import DAY
@@ -13,6 +14,10 @@ from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 
 _RETRY_SECONDS = 300.0
+_LOOK_SECONDS = (
+    180.0  # With the pause between two calls and the snapshot itself, an upload is stored within five minutes.
+)
+_USUAL_SECONDS = 3600.0
 
 
 def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
@@ -22,16 +27,17 @@ def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
     containers = task.containers()
     task.status.update(lambda status: replace(status, new_mounts=task.new_mounts(status, containers)))
     due = due_jobs(task, task.status.read(), versions(containers), time.time())
+    is_interim = SNAPSHOT not in due and is_look_due(task, task.status.read(), time.time()) and _has_changes(task)
     was_provisional = task.status.read().is_paused
-    if not (due or was_provisional) or task.repository.is_busy():
+    if not (due or is_interim or was_provisional) or task.repository.is_busy():
         return
     if have_other_data(databases):
         due.discard(PRUNE)
     elif was_provisional:  # No provisional snapshot is the latest of the data that the owner has chosen.
         due.add(SNAPSHOT)
-    if SNAPSHOT in due:
+    if SNAPSHOT in due or is_interim:
         with tolerated("the application's files were not backed up"):
-            task.take_snapshot(databases, _ignore)
+            task.take_snapshot(databases, _ignore, is_interim=SNAPSHOT not in due)
     if PRUNE in due and task.archive.files_seconds > DAY:
         with tolerated("the snapshots of the application's files were not listed"):
             task.inspect(_ignore)
@@ -62,7 +68,10 @@ def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float
     archive, due = task.archive, set[str]()
     has_changed = status.selection != task.digest or not deployed.items() <= status.versions.items()
     has_become_production = status.has_stood_by and not task.is_rehearsal
-    if has_changed or has_become_production or has_passed(archive.files_seconds, status.taken_at):
+    is_old = any(
+        has_passed(archive.files_seconds, at) for at in (status.taken_at, status.renewed_at or status.taken_at)
+    )
+    if has_changed or has_become_production or is_old:
         due.add(SNAPSHOT)
     if status.taken_at and has_passed(DAY, status.pruned_at):
         due.add(PRUNE)
@@ -72,6 +81,20 @@ def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float
     if has_passed(min(scaled(_RETRY_SECONDS), archive.files_seconds), status.attempted_at):
         return due | failed
     return due - failed
+
+
+def is_look_due(task: Task, status: Status, now: float) -> bool:
+    """Return whether to look for changed files. An owner with a longer interval wants fewer snapshots. Pure."""
+    is_wanted = task.archive.files_seconds <= _USUAL_SECONDS and status.taken_at and SNAPSHOT not in status.problems
+    return bool(is_wanted and not 0 <= now - status.looked_at < _LOOK_SECONDS)
+
+
+def _has_changes(task: Task) -> bool:
+    status = task.status.read()
+    if not status.watch or task.repository.is_busy():
+        return False
+    task.status.update(lambda old: replace(old, looked_at=time.time()))
+    return changes.are_there(task.repository, status.watch, status.taken_at)
 
 
 def _ignore(_progress: str) -> None:

@@ -4,84 +4,83 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
-from typing import Any
 
 from haop.application import data_mounts, input_files, mount_limits
 from haop.application.data_directory import WHOLE
-from haop.application.data_mounts import SERVICE, DataMount
+from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation, DeclaredProject, anonymous_name
 from haop.application.mount_limits import MountLimits, is_in
-from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
-from haop.application.omissions import WITH_FILES, Omission
+from haop.application.mount_names import COMPOSE_FOLDER, image_name, is_excluded, unused_entries
+from haop.application.omissions import Omission
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.records import Selection
 
 EXCLUDED = "excluded"
 _OF_HAOP = (Omission.DATABASE_DATA, Omission.BACKUPS, Omission.HAOP_FILES)
-_WITHOUT_LOSS = {*Omission, EXCLUDED} - WITH_FILES
-# The system paths that hold an application's own settings, and not those of any machine.
-_CONFIGURATION = re.compile(
-    r"/usr/local/|/etc/(?!localtime|timezone|hosts|resolv|passwd|group|machine-id|ssl/certs|pki)"
-)
+_BUILD_CONTEXT = "a build context outside the folder"
+# A mount that is left out for any other reason has files that a restore would lack.
+_WITHOUT_LOSS = {
+    *_OF_HAOP,
+    *(Omission.SOCKET, Omission.DATABASE_SOCKET, Omission.SYSTEM_PATH, Omission.IN_MEMORY),
+    *(EXCLUDED, _BUILD_CONTEXT),
+}
 _PROJECT_FILES = (".git", "Dockerfile", "Gemfile", "package.json", "manage.py", "pyproject.toml", "requirements.txt")
-_DATABASE_IMAGE = re.compile(
+DATABASE_IMAGE = re.compile(
     r"(^|/)(redis|valkey|keydb|dragonfly|mysql|mariadb|percona|mongo|postgres|postgis|pgvector|timescale|clickhouse"
     r"|elasticsearch|opensearch|meilisearch|typesense|solr|qdrant|influxdb|couchdb|cassandra|neo4j|rabbitmq|kafka)"
 )
 
 
-def choose(
-    layout: Layout, containers: Sequence[Mapping[str, Any]], exclude: Sequence[str], earlier: Selection | None
-) -> Selection:
-    """Return the mounts to back up. `earlier` adds what a stopped service no longer shows.
-
-    A mount whose files cannot be backed up is not among the known ones: only `haop up` accepts that.
-    """
+def choose(layout: Layout, exclude: Sequence[str], earlier: Selection | None) -> Selection:
+    """Return the mounts to back up. `earlier` adds what a stopped service no longer shows."""
     stack, site, limits, users = layout.declared, layout.site, layout.limits, layout.users
-    others = [each for each in containers if each["Labels"].get(SERVICE) not in layout.databases]
-    folders, omitted = data_mounts.classify_mounts(stack, site, limits, others)
-    omitted |= dict.fromkeys(layout.anonymous, Omission.ANONYMOUS)
+    folders, omitted = data_mounts.classify_mounts(stack, site, limits, (), with_folder=layout.has_compose_files)
+    # An anonymous volume without a container does not exist yet, and a second name of a mount loses nothing.
+    aliases = {
+        mount.name for mount in stack.mounts if site.real(mount.source) in {folder.location for folder in folders}
+    }
+    omitted = {name: why for name, why in omitted.items() if why != Omission.ANONYMOUS and name not in aliases}
     found = [_folder(each, stack, users, earlier) for each in folders]
-    inputs, contexts = input_files.find(layout.project)
-    inputs += [each for each in layout.inputs if each not in inputs]
+    inputs, contexts = input_files.find(layout.project) if layout.has_compose_files else ([], [])
+    inputs += [each for each in layout.inputs if each not in inputs and layout.has_compose_files]
     found += _single_files(site, inputs, stack, limits, omitted=omitted, users=users)
     for source in (*inputs, *contexts):
         location = site.real(source)
         if os.path.lexists(location) and not any(is_in(location, each.location) for each in found):
-            omitted[source] = limits.why_not(location) or "a build context outside the folder"
+            omitted[source] = limits.why_not(location) or _BUILD_CONTEXT
     chosen = tuple(each for each in found if not is_excluded(each.name, exclude))
+    omitted |= {name: EXCLUDED for name in omitted if is_excluded(name, exclude)}
     omitted |= {each.name: EXCLUDED for each in found}
     omitted = {name: why for name, why in omitted.items() if all(each.name != name for each in chosen)}
     locations, offered = [each.location for each in chosen], [each.location for each in found]
-    unused = unused_entries(exclude, [each.name for each in found])
-    left_out = [
-        name
-        for name, why in omitted.items()
-        if why in WITH_FILES or name in {*inputs, *contexts} or _CONFIGURATION.match(name)
-    ]
+    services = (*stack.services, *layout.databases)
+    unused = unused_entries(exclude, [*(each.name for each in found), *omitted, *map(image_name, services)])
+    unsaved = {name: why for name, why in omitted.items() if why not in _WITHOUT_LOSS}
+    unsaved |= {name: why for name in (COMPOSE_FOLDER, *inputs) if (why := omitted.get(name)) == Omission.SYSTEM_PATH}
     known = {*limits.system, *offered, *(path for path, why in limits.closed.items() if why in _OF_HAOP)}
     for mount in (each for each in stack.mounts if each.source):
-        if omitted.get(mount.name, EXCLUDED) in _WITHOUT_LOSS or site.real(mount.source) in offered:
-            known |= {site.locate(mount.volume or mount.source), site.real(mount.volume or mount.source)}
+        known |= {site.locate(mount.volume or mount.source), site.real(mount.volume or mount.source)}
     return Selection(
         manifest=Manifest(
             project=asdict(layout.project),
             project_name=stack.project,
+            has_compose_files=layout.has_compose_files,
             database=layout.database,
             further_databases=tuple(layout.further_databases),
             data_path=layout.data.path if layout.data else WHOLE,
             user=layout.user,
             group=layout.group,
             mounts=chosen,
-            left_out=(*left_out, *(each for each in exclude if each not in unused)),
+            left_out=(*unsaved, *(each for each in exclude if each not in unused)),
         ),
         private=tuple(sorted(limits.private(locations) | mount_limits.paths_inside(offered, locations))),
         private_prefixes=limits.closed_prefixes,
         omitted=omitted,
+        unsaved=unsaved,
+        services=services,
         known=tuple(sorted(known)),
         closed={path: why for path, why in limits.closed.items() if why in _OF_HAOP},
-        databases=tuple(each.mount.name for each in folders if _is_of_database(each, stack)),
         layout=asdict(layout),
     )
 
@@ -112,8 +111,8 @@ def _is_code(found: DataMount) -> bool:
 
 
 def _is_of_database(found: DataMount, stack: DeclaredProject) -> bool:
-    images = (stack.services[each]["image"] for each in found.services if each)
-    return any(map(_DATABASE_IMAGE.search, images)) and data_mounts.is_written(found.mount.name, stack)
+    images = (stack.services[each]["image"] for each in found.services if each in stack.services)
+    return any(map(DATABASE_IMAGE.search, images)) and data_mounts.is_written(found.mount.name, stack)
 
 
 def _single_files(

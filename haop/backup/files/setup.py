@@ -137,7 +137,7 @@ def _on_server(status: Status, server: str) -> Status:
     """Return the status for a store on this server. The snapshots of the same path on another one do not count."""
     if status.server in {None, server}:
         return replace(status, server=server)
-    return replace(status, server=server, taken_at=0, snapshot="", damage="", loss="")
+    return replace(status.without_snapshots(), server=server, loss="")
 
 
 def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:
@@ -154,7 +154,7 @@ def _local_folder(project: Project, archive: Archive, earlier: Selection | None)
 
 def _report_changes(earlier: Selection | None, selection: Selection, exclude: Sequence[str]) -> None:
     names = [mount.name for mount in selection.manifest.mounts]
-    for entry in unused_entries(exclude, [*names, *selection.omitted]):
+    for entry in unused_entries(exclude, selection.excludable):
         _LOG.warning("exclude under [backup] has %s, which names no mount; there are: %s", entry, ", ".join(names))
     if not earlier:
         return

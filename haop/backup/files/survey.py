@@ -38,10 +38,9 @@ class Surveyed:
 def run(job: Survey) -> Surveyed:
     """Select the mounts. The process must see the machine's files at their own paths."""
     layout = deployed.follow(job.layout, job.observed)
-    if not deployed.is_on_disk(layout.project):
+    if layout.has_compose_files and not deployed.is_on_disk(layout.project):
         return Surveyed(None)  # The Compose folder is gone, or Docker runs in a virtual machine.
     if deployed.has_untrusted_link(job.latest, layout, job.observed):
         return Surveyed(None)  # The snapshot reports the link.
-    containers = [container.listed for container in job.observed.containers]
-    chosen = selection.choose(layout, containers, job.exclude, job.latest)
+    chosen = selection.choose(layout, job.exclude, job.latest)
     return Surveyed(replace(chosen, machine=job.latest.machine, repository=job.latest.repository))

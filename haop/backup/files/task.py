@@ -7,18 +7,24 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 
+from haop.application import docker_record
 from haop.application.containers import settings_digest
 from haop.application.data_directory import patterns_in
 from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.application.stack import Listed, ObservedStack, Stack, mount_sources, service_of
 from haop.backup.config import Archive
-from haop.backup.files import deployed, emptied, mounts, retention
+from haop.backup.files import changes, deployed, emptied, images, mounts, retention
+from haop.backup.files.attachments import Attachments
 from haop.backup.files.database_backups import DatabaseBackups, have_other_data, wal_position
+from haop.backup.files.dumps import taking
+from haop.backup.files.dumps.taking import Dumped
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
+    DEPLOYED,
     HOST,
+    INTERIM,
     NAME,
     PREVIOUS,
     PREVIOUS_END,
@@ -26,6 +32,7 @@ from haop.backup.files.protocol import (
     WAL_POSITION,
     Check,
     Inspect,
+    Opening,
     Prune,
     SnapshotsLost,
     Take,
@@ -35,7 +42,7 @@ from haop.backup.files.records import Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
 from haop.backup.layout import PROVISIONAL
-from haop.clients.docker import file_workers, listing, volumes
+from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 
@@ -58,7 +65,9 @@ class Task:
     @property
     def digest(self) -> str:
         """A digest that changes with the set of paths that `haop up` has selected."""
-        return hashlib.sha256(ascii((*_paths(self.selection), self.archive.exclude)).encode()).hexdigest()
+        return hashlib.sha256(
+            ascii((*_paths(self.selection), self.archive.exclude, *self.archive.before_snapshot.items())).encode()
+        ).hexdigest()
 
     @property
     def is_rehearsal(self) -> bool:
@@ -85,8 +94,12 @@ class Task:
         rereads: bool = False,
         repairs: bool = False,
         checks: bool = False,
+        is_interim: bool = False,
     ) -> Taken:
-        """Take a snapshot of the mounts that the containers have now. Raises `HaopError` if that fails."""
+        """Take a snapshot of the mounts that the containers have now. Raises `HaopError` if that fails.
+
+        An interim snapshot shares the dumps of the one before it, and the copies for which SQLite's writers would wait.
+        """
         while self.repository.is_busy():  # The manifest would be outdated after a long wait in the queue.
             report("wait for the job that is running")
             time.sleep(1)
@@ -97,11 +110,14 @@ class Task:
             selection, problems = self._present_selection(self.latest(before), observed.containers, report)
             manifest = self._manifest(selection, observed, before, problems)
             has_same_paths = before.selection == self.digest and _paths(selection) == _paths(self.latest(before))
+            tags = self._snapshot_tags(name, wal_position(databases), before) | provisional
+            if not versions(observed.containers).items() <= before.versions.items():
+                tags[DEPLOYED], is_interim = "yes", False
             job = Take(
                 manifest=manifest,
                 skipped=tuple(map(snapshot_path, selection.private)),
                 excluded=tuple(self._excluded_patterns(manifest, selection)),
-                tags=self._snapshot_tags(name, wal_position(databases), before) | provisional,
+                tags=tags | ({INTERIM: "yes"} if is_interim else {}),
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if has_same_paths and not rereads and before.taken_at < began else 0,
                 contents=before.contents,
@@ -109,17 +125,28 @@ class Task:
                 missing=tuple(mount.name for mount in selection.manifest.mounts if mount not in manifest.mounts),
                 rereads=rereads,
                 checks=checks,
-                is_behind_closed_folder=self.selection.is_behind_closed_folder,
-                takes_over=not self.is_rehearsal and (before.has_stood_by or not before.snapshot),
-                inspection=None if repairs else _inspection(before),
+                opening=Opening(
+                    is_behind_closed_folder=self.selection.is_behind_closed_folder,
+                    takes_over=not self.is_rehearsal and (before.has_stood_by or not before.snapshot),
+                    inspection=None if repairs else _inspection(before),
+                ),
+                removed_services=tuple(
+                    sorted({*selection.services} & before.versions.keys() - manifest.deployed_at.keys())
+                ),
             )
-            taken = self._store(job, report)
+            job, taken = self._store(job, report)
         ended = math.ceil(time.time())  # The target of a restore has whole seconds.
         wal_at_end = wal_position(databases)
         self.status.update(
             lambda status: replace(
                 _with_result(status, taken, ended, is_provisional=bool(provisional)),
                 taken_at=began,
+                renewed_at=status.renewed_at if is_interim else began,
+                looked_at=time.time(),
+                watch=changes.watch_after(job, taken),
+                sqlite_copies={
+                    path: job.manifest.earlier_copies.get(path, taken.snapshot) for path in taken.waiting_sqlite_files
+                },
                 has_stood_by=self.is_rehearsal,
                 wal_at_end=wal_at_end,
                 selection=self.digest,
@@ -193,9 +220,8 @@ class Task:
         with closing(docker.client):
             image = self.repository.image(docker)
             missing = [mount for mount in outermost(manifest.mounts) if not mount_exists(docker, image, mount)]
-            images = {**before.images, **observed.images(docker)}  # A service may have no container at the moment.
-            inspected = listing.inspected(docker.client, map(dict, containers))
-            settings = {service_of(container): settings_digest(details) for container, details in inspected}
+            by_service = {**before.images, **observed.images(docker)}  # A service may have no container at the moment.
+            record = observed.record(docker)
         for mount in missing:
             if mount.name == COMPOSE_FOLDER:  # No restore could use a snapshot without it.
                 raise HaopError(f"{mount.location} is gone", hint="haop explain file-backup-failed")
@@ -208,11 +234,12 @@ class Task:
             ),
             problems=(*problems, *(f"{mount.location} is gone" for mount in missing if mount.location in in_use)),
             left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, selection, containers)),
-            images=images,
+            images=by_service,
             running=tuple(sorted({service_of(listed) for listed in containers if listed["State"] != "exited"})),
             deployed_at={service_of(listed): listed["Created"] for listed in containers},
             configurations={service_of(listed): listed["Labels"].get(CONFIGURATION, "") for listed in containers},
-            settings=settings,
+            settings={docker_record.service_of(details): settings_digest(details) for details in record.containers},
+            docker=record,
         )
 
     def _excluded_patterns(self, manifest: Manifest, selection: Selection) -> Iterator[tuple[str, str]]:
@@ -225,21 +252,62 @@ class Task:
         tags = {NAME: name, WAL_POSITION: position, PREVIOUS: before.snapshot, PREVIOUS_END: before.wal_at_end}
         return {key: value for key, value in {**tags, **self.tags}.items() if value}
 
-    def _store(self, job: Take, report: Report) -> Taken:
-        """Run the job. If the repository has lost objects, record that first, and then store all files anew."""
-        sources = {mount.location: mount.path for mount in outermost(job.manifest.mounts)}
+    def _store(self, job: Take, report: Report) -> tuple[Take, Taken]:
+        """Store the job's snapshot. If the repository has lost objects, record that first, and then store all anew."""
         try:
-            return self.repository.run(job, Taken, report, read_only=sources)
+            return self._store_with_attachments(job, report)
         except SnapshotsLost as error:
             self._record_loss(error)
-            anew = replace(job, inspection=Inspect(is_loss_reported=True))
-            return self.repository.run(anew, Taken, report, read_only=sources)
+            opening = replace(job.opening, inspection=Inspect(is_loss_reported=True))
+            tags = {key: value for key, value in job.tags.items() if key != INTERIM}
+            return self._store_with_attachments(replace(job, opening=opening, tags=tags), report)
+
+    def _store_with_attachments(self, job: Take, report: Report) -> tuple[Take, Taken]:
+        """Store the images and the dumps, and then the snapshot that names them. Return the job as it has run."""
+        place, manifest, before = Attachments(self.repository, job.opening, report), job.manifest, self.status.read()
+        is_interim = INTERIM in job.tags
+        # A service without a container keeps its image, but that of a service which was dropped expires.
+        used = {service: image for service, image in manifest.images.items() if service in manifest.deployed_at}
+        kept = {manifest.images[service].id for service in job.removed_services if service in manifest.images}
+        known = {} if job.rereads else before.stored_images
+        stored, image_problems = images.store(images.wanted(used, self.archive.exclude), known, place)
+        stored |= {id_: known[id_] for id_ in kept & known.keys()}
+        self.status.update(lambda status: replace(status, stored_images=stored))
+        dumped = self._dump(manifest, before if is_interim else None, place)
+        manifest = replace(
+            manifest,
+            stored_images=stored,
+            dumps=dumped.dumps,
+            problems=(*manifest.problems, *dumped.problems.values()),
+            earlier_copies=before.sqlite_copies if is_interim else {},
+        )
+        job, sources = (
+            replace(job, manifest=manifest),
+            {mount.location: mount.path for mount in outermost(manifest.mounts)},
+        )
+        taken = self.repository.run(job, Taken, report, read_only=sources)
+        self.status.update(lambda status: replace(status, dumps=dumped.dumps, dump_problems=dumped.problems))
+        return job, replace(taken, problems=(*taken.problems, *image_problems))
+
+    def _dump(self, manifest: Manifest, shared: Status | None, place: Attachments) -> Dumped:
+        """Dump the other databases. With the status of a snapshot whose dumps are shared, only those that it lacks."""
+        running = [service_of(listed) for listed in self.containers() if listed["State"] == "running"]
+        commands = self.archive.before_snapshot
+        services = [
+            service
+            for service in dict.fromkeys(running)
+            if (service not in manifest.databases or service in commands)
+            and (not shared or service in shared.dump_problems)
+        ]
+        docker = Docker()
+        with closing(docker.client):
+            new = taking.take(docker, manifest, services, commands, place)
+        earlier = {service: dump for service, dump in (shared.dumps if shared else {}).items() if service in running}
+        return replace(new, dumps={**earlier, **new.dumps})
 
     def _record_loss(self, error: SnapshotsLost) -> None:
         """Record that no snapshot counts until the next one, which may take hours."""
-        self.status.update(
-            lambda old: replace(old, loss=error.message, lost_at=time.time(), taken_at=0, snapshot="", damage="")
-        )
+        self.status.update(lambda old: replace(old.without_snapshots(), loss=error.message, lost_at=time.time()))
 
     def _prune_job(self, databases: Sequence[DatabaseBackups], status: Status) -> Prune | None:
         """Return the job that removes the expired snapshots; None if all must stay."""

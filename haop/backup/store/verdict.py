@@ -21,7 +21,13 @@ _DRILL = Hint("haop drill restore --offsite", "drill")
 _CLOCK_MARGIN = timedelta(minutes=1)  # the backup service's host may be ahead of this machine
 _DRILL_FAILED = "offsite-drill-failed"
 _ONLY_LOCAL = ("backup-disk", "backup-anew")
-_OF_FILES = ("file-backup-damaged", "file-backup-failed", "file-backup-old", "file-backup-new-mount")
+_OF_FILES = (
+    "file-backup-damaged",
+    "file-backup-failed",
+    "file-backup-old",
+    "file-backup-new-mount",
+    "file-backup-unsaved",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

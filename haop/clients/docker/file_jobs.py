@@ -1,7 +1,7 @@
 """Runs a container of `file_workers` once. Its name is its lock, and Docker removes it when it ends."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 
@@ -9,7 +9,7 @@ from docker.errors import APIError, NotFound
 from requests import Response
 from urllib3.exceptions import ProtocolError
 
-from haop.clients.docker import engine, file_workers, temporary
+from haop.clients.docker import engine, file_workers, streams, temporary
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.file_workers import Worker
 from haop.errors import HaopError
@@ -23,27 +23,36 @@ class RunningWorker:
 
     def __init__(self, containers: Containers, container: str, folder: str, output: Response) -> None:
         self._containers, self._container, self._folder = containers, container, folder
-        self._errors = b""
-        self.lines = self._read(output)  # of its standard output, until it ends
+        self._output, self._errors = output, b""
+        self.chunks = self._read()  # of its standard output, until it ends
+        self.lines = self._split()  # the same output
 
     @property
     def last_error(self) -> str:
-        """The last line that `lines` has met on its standard error."""
+        """The last line that `chunks` has met on its standard error."""
         return self._errors.decode(errors="replace").strip().rpartition("\n")[2]
 
     def put(self, files: Mapping[str, bytes]) -> None:
         """Write further files beside its first ones, in this order."""
         file_workers.put(self._containers, self._container, self._folder, files)
 
-    def _read(self, output: Response) -> Iterator[bytes]:
-        pending = b""
+    def send(self, content: Iterable[bytes]) -> None:
+        """Write all of its input."""
+        streams.send(self._output, content)
+
+    def _read(self) -> Iterator[bytes]:
         with engine.translate_errors("read the output of a job"), suppress(ProtocolError):
-            for stream, chunk in engine.chunks(output):
-                if stream != 1:
+            for stream, chunk in engine.chunks(self._output):
+                if stream == 1:
+                    yield chunk
+                else:
                     self._errors = (self._errors + chunk)[-1000:]
-                    continue
-                *lines, pending = (pending + chunk).split(b"\n")
-                yield from lines
+
+    def _split(self) -> Iterator[bytes]:
+        pending = b""
+        for chunk in self.chunks:
+            *lines, pending = (pending + chunk).split(b"\n")
+            yield from lines
 
 
 @contextmanager
@@ -56,8 +65,9 @@ def running(
         created = _create_in_turn(containers, worker, report)
         try:
             file_workers.put(containers, created, folder, files)
-            address = f"{client.base_url}/v{client.api_version}/containers/{created}/attach?stream=1&stdout=1&stderr=1"
-            with client.post(address, stream=True, timeout=None) as answer:
+            address = f"{client.base_url}/v{client.api_version}/containers/{created}/attach"
+            wanted = {"stream": 1, "stdin": int(worker.has_input), "stdout": 1, "stderr": 1}
+            with client.post(address, params=wanted, stream=True, timeout=None) as answer:
                 answer.raise_for_status()
                 client.start(created)
                 yield RunningWorker(containers, created, folder, answer)

@@ -41,6 +41,7 @@ class Worker:
     environment: Mapping[str, str] = field(default_factory=dict)
     version: str = ""  # a worker that has one is restarted by Docker
     is_urgent: bool = False  # any other runs at a low priority
+    has_input: bool = False
 
 
 def create(containers: Containers, worker: Worker) -> None:
@@ -69,7 +70,10 @@ def new_container(containers: Containers, worker: Worker, *, removes_itself: boo
         "security_opt": ["no-new-privileges:true", "label=disable"],  # a new label would lock the application out
         "cpu_shares": None if worker.is_urgent else _CPU_SHARES,
         "restart_policy": {"Name": "unless-stopped" if worker.version else "no"},
-        "log_config": LogConfig(type="json-file", config={"max-size": "1m"}),
+        # A job's output has the application's secrets and data, and only its creator reads that.
+        "log_config": LogConfig(type="none")
+        if removes_itself
+        else LogConfig(type="json-file", config={"max-size": "1m"}),
     }
     labels = {
         "com.centurylinklabs.watchtower.enable": "false",
@@ -80,6 +84,7 @@ def new_container(containers: Containers, worker: Worker, *, removes_itself: boo
         _VERSION: worker.version,
     }
     settings: dict[str, Any] = {"name": worker.name, "user": "0", "environment": dict(worker.environment)}
+    settings["stdin_open"] = worker.has_input
     argv = worker.argv if worker.is_urgent else (*_LOW_PRIORITY, *worker.argv)
     return temporary.create(
         containers.client, worker.image, argv, host, labels=labels, hostname=worker.hostname, **settings

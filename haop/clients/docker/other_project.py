@@ -44,11 +44,8 @@ class OtherProject:
         self._client, self._name = client, name
 
     def containers(self) -> list[Container]:
-        # Any container of an image that Compose has built has the first label.
-        labels = [f"{_LABEL}.project={self._name}", f"{_LABEL}.oneoff"]
-        with translate_errors("list containers"):
-            listed = self._client.containers(all=True, filters={"label": labels})
-        return [_container(details) for _, details in listing.inspected(self._client, listed)]
+        listed = listing.of_stack(self._client, self._name)
+        return [_container(details, entry["Labels"]) for entry, details in listing.inspected(self._client, listed)]
 
     def stop(self, container: Container) -> None:
         with translate_errors(f"stop {container.service}"), suppress(NotFound):
@@ -116,8 +113,8 @@ def stop_order(containers: Sequence[Container]) -> list[list[Container]]:
     return groups
 
 
-def _container(details: Mapping[str, Any]) -> Container:
-    labels, state, policy = details["Config"]["Labels"], details["State"], details["HostConfig"]["RestartPolicy"]
+def _container(details: Mapping[str, Any], labels: Mapping[str, str]) -> Container:
+    state, policy = details["State"], details["HostConfig"]["RestartPolicy"]
     restart, grace = policy["Name"] or "no", details["Config"].get("StopTimeout")
     if retries := policy.get("MaximumRetryCount"):
         restart += f":{retries}"

@@ -16,7 +16,7 @@ NO_PROGRAM = ("none",)  # for a container that only gives access to files, and i
 
 # In place of what an image declares for its server. An image that Compose has built has the labels of its service.
 _SETTINGS = {"healthcheck": {"test": ["NONE"]}, "stop_signal": "SIGTERM", "working_dir": "/"}
-_LABELS = {"com.docker.compose.project": "", "com.docker.compose.service": ""}
+LABELS = {"com.docker.compose.project": "", "com.docker.compose.service": ""}
 
 
 @contextmanager
@@ -54,7 +54,7 @@ def create(client: docker.APIClient, image: str, argv: Sequence[str], host: Mapp
     `host` has arguments of the SDK's `create_host_config`, and `settings` those of its `create_container`.
     """
     program, *arguments = argv
-    settings = {**_SETTINGS, **settings, "labels": {**_LABELS, **settings.get("labels", {})}}
+    settings = {**_SETTINGS, **settings, "labels": {**LABELS, **settings.get("labels", {})}}
     host_config = client.create_host_config(**{"network_mode": "none", **host})
     return str(
         client.create_container(image, arguments, entrypoint=[program], host_config=host_config, **settings)["Id"]

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from haop.application import compose_project, containers, logins
-from haop.application.containers import Details
 from haop.application.data_mounts import SERVICE
+from haop.application.docker_record import Details
 from haop.application.logins import Credentials
 from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster

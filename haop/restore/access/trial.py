@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from haop.application.containers import Details
+from haop.application.docker_record import Details
 from haop.clients.docker import helpers, temporary
 from haop.clients.docker.engine import translate_errors
 from haop.clients.postgres import roles

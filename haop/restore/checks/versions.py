@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Protocol
 
 from haop.application import compose_project, containers, images
+from haop.application.docker_record import Details
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, restore
 from haop.backup.files.feature import repository_of, task_of
@@ -160,7 +161,7 @@ def snapshots(cluster: Cluster, target: float, progress: Progress) -> Iterator[H
         yield Snapshots(reader, cluster.secrets.values[ID_KEY], target, progress)
 
 
-def _version(docker: Docker, service: str, details: containers.Details) -> Version:
+def _version(docker: Docker, service: str, details: Details) -> Version:
     labels, name = details["Config"]["Labels"], name_of(details["Config"])
     # With the containerd store, a build or a pull of the same name drops an image that is in use.
     local = images.first_local_image(docker, details["Image"])

@@ -1,30 +1,33 @@
 """Reads the snapshot that a lost machine would get, and compares it with the containers that Docker runs."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from haop.application import path_origins, yaml_nodes
+from haop.application import docker_record, path_origins, shell_variables, yaml_nodes
 from haop.application.data_directory import patterns_in
-from haop.application.data_mounts import SERVICE, is_anonymous
-from haop.application.declared import anonymous_name
+from haop.application.data_mounts import SERVICE, anonymous_volume_name
 from haop.application.mount_limits import is_in
-from haop.application.mount_names import excluded_in, is_excluded
-from haop.application.omissions import Omission
+from haop.application.mount_names import excluded_in, image_name, is_anonymous, is_excluded
+from haop.application.recreation import Renaming
+from haop.application.stack import ObservedStack
 from haop.backup.files import choice
+from haop.backup.files.dumps import loading
 from haop.backup.files.layout import Layout
-from haop.backup.files.manifest import CONFIGURATION, Manifest, outermost, snapshot_path
+from haop.backup.files.manifest import CONFIGURATION, ROOT, Manifest, outermost, snapshot_path
 from haop.backup.files.protocol import REPAIRED, STAGING
 from haop.backup.files.records import Selection
 from haop.backup.files.task import Task
 from haop.clients.docker import file_workers, volumes
 from haop.core.state.record import converted
+from haop.errors import HaopError
 from haop.guard import config as guard
 from haop.model.text import abridged_list, counted
 from haop.restore.drill import files_worker
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
-from haop.restore.drill.scratch import Needs, Scratch
+from haop.restore.drill.scratch import Needs, Report, Scratch
 from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.system import package
 
@@ -32,13 +35,20 @@ Listed = Mapping[str, Any]  # a container, as Docker lists it
 
 _COMPOSE_FILES, _ENV_FILES = (f"com.docker.compose.project.{each}" for each in ("config_files", "environment_file"))
 _SOCKET_FOLDERS = ("/run/postgresql", "/var/run/postgresql")
-_WITHOUT_LOSS = {
-    Omission.SYSTEM_PATH,
-    Omission.DATABASE_DATA,
-    Omission.BACKUPS,
-    Omission.HAOP_FILES,
-    Omission.IN_MEMORY,
-}
+# A new machine has these itself, or its user brings them. The drill has its own list, to test the selection's.
+_OF_ANY_MACHINE = re.compile(
+    r"""/(tmp|var/tmp|var/log|var/lib|var/cache|var|home|opt|etc|usr|usr/local|etc/ssl|etc/ssl/certs)?
+    |/(bin|boot|dev|lib|lib32|lib64|proc|run|sbin|snap|sys|usr/(?!local/)[^/]+
+        |usr/local/(s?bin|lib|share/ca-certificates)
+        |var/run|var/log/journal|var/spool/cron|var/lib/(apt|containerd|containers|docker(?!/volumes/.)|dpkg|rpm|systemd)
+        |etc/(apt|ca-certificates|cron[^/]*|docker|fstab|g?shadow|group|host[^/]*|localtime|[^/]*-release|machine-id
+            |mtab|nsswitch\.conf|pam\.d|passwd|pki|profile[^/]*|resolv\.conf|security|ssh|ssl/certs/ca-[^/]*|sudoers[^/]*
+            |systemd|timezone|udev)
+        |.*/\.(aws|docker|gitconfig|gnupg|kube|netrc|pgpass|ssh|config/(gcloud|gh|rclone|sops)|local/share/docker)
+    )(/.*)?""",
+    re.VERBOSE,
+)
+_LOAD_FACTOR = 3  # A loaded database takes up to so many times the bytes of its dump.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,9 +77,11 @@ def read(scratch: Scratch, stored: StoredFiles, reserve: int) -> Read:
 
 def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> Outcome:
     """Compare a snapshot with the running containers, and with the files that they have mounted."""
+    assert scratch.docker
     manifest, snapshot, exclude = stored.manifest, stored.chosen.snapshot, task.archive.exclude
     selection = task.latest(task.status.read())  # only for the paths that haop must not read, and the mounts' names
     running = [each for each in task.containers() if each["State"] == "running"]
+    record = ObservedStack(running).record(scratch.docker)
     uncovered = [*uncovered_mounts(running, manifest, selection, exclude)]
     others = {f"/others/{number}": each for number, each in enumerate(uncovered) if _exists(scratch, each.location)}
     present = [each for each in outermost(manifest.mounts) if _exists(scratch, each.location)]
@@ -78,19 +90,21 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
         for name, path in compose_paths(running, manifest).items()
         if not any(is_in(path, snapshot_path(each)) for each in selection.closed) and _exists(scratch, name)
     }  # haop's own come back with its project; and a container may name a file that was deleted on purpose
+    excluded = (
+        (each.path, pattern)
+        for each in manifest.mounts
+        for pattern in (*excluded_in(each.name, exclude), *patterns_in(each.location, selection.private_prefixes))
+    )
     job = Compare(
         snapshot=snapshot.id,
         began=snapshot.began,
         mounts=tuple(each.path for each in manifest.mounts if any(is_in(each.path, top.path) for top in present)),
         skipped=(*map(snapshot_path, selection.private), *(f"{each.path}/{STAGING}" for each in present)),
-        excluded=tuple(
-            (each.path, pattern)
-            for each in manifest.mounts
-            for pattern in (*excluded_in(each.name, exclude), *patterns_in(each.location, selection.private_prefixes))
-        ),
+        excluded=(*excluded, *manifest.live_files),
         in_use=manifest.database_paths,
         compose_files=tuple(compose_files.values()),
         others=tuple(others),
+        attachments=tuple(manifest.stored_images.values()),
     )
     sources = {each.location: each.path for each in present} | {each.location: at for at, each in others.items()}
     found = _run(scratch, stored, reserve, job, Compared, mounts=sources)
@@ -103,13 +117,43 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
             for each in map(others.__getitem__, found.uncovered)
         ),
         *_file_problems(found, manifest),
-        *other_deployment(running, manifest, compose_files, found.compose_files),
+        *docker_record.differences(manifest.docker, record),
+        *missing_images(running, manifest, found.attachments, exclude),
+        *other_files(running, manifest, compose_files, found.compose_files),
     ]
-    reported = {each.name for each in uncovered}
-    lacks = [*_lacks(found, manifest, running, exclude, reported)]
+    lacks = [f"what is excluded: {', '.join(exclude)}"] if exclude else []
     if found.newer.count:
         lacks.insert(0, f"what was written since {choice.moment(snapshot.began)}: {_named(found.newer, manifest)}")
     return Outcome(problems=tuple(problems), lacks=tuple(lacks), files=found.files, sampled=found.sampled)
+
+
+def load_dumps(scratch: Scratch, stored: StoredFiles, room: int, report: Report) -> Iterator[str]:
+    """Load each dump into a temporary server, and yield why one was not loaded. `room` is free for their files."""
+
+    def go_on(progress: str) -> None:
+        scratch.check()
+        report(progress)
+
+    manifest, same_place = stored.manifest, Renaming(project=stored.manifest.project["name"])
+    for service in loading.within(manifest, ROOT):
+        if manifest.dumps[service].bytes * _LOAD_FACTOR > room:
+            yield f"the dump of {service} was not loaded, because Docker's disk lacks the room"
+            continue
+        try:
+            with loading.loaded(stored.repository, manifest, service, same_place, go_on, purpose="drill"):
+                pass
+        except HaopError as error:
+            yield error.message
+
+
+def missing_images(
+    running: Sequence[Listed], manifest: Manifest, present: Collection[str], exclude: Sequence[str]
+) -> Iterator[str]:
+    """Yield a sentence for each running image that the store lacks, unless it is excluded. Pure."""
+    for container in running:
+        name = image_name(container["Labels"][SERVICE])
+        if manifest.stored_images.get(container["ImageID"]) not in present and name not in exclude:
+            yield f"the store lacks the {name}; to do without it, add that name to exclude under [backup]"
 
 
 def uncovered_mounts(
@@ -123,22 +167,26 @@ def uncovered_mounts(
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
             source = mount.get("Name") or mount["Source"]
             location = layout.limits.bound.get(source, source)
-            name = _name(source, mount["Destination"], service, layout)
+            name = _name(mount, container, layout)
             is_private = any(is_in(location, each) for each in selection.private)
             is_stored = not is_private and any(is_in(location, each.location) for each in manifest.mounts)
             has_no_files = (
                 mount["Destination"] in _SOCKET_FOLDERS
                 or (service == manifest.database and layout.limits.has_data(location))
-                or (layout.limits.why_not(location) in _WITHOUT_LOSS and name not in manifest.left_out)
+                or _OF_ANY_MACHINE.fullmatch(location)
+                or (any(is_in(location, path) for path in selection.closed) and name not in manifest.left_out)
+                or location.startswith(layout.limits.volume_prefixes)
             )
             if not (is_stored or has_no_files or is_excluded(name, exclude) or location in seen):
                 seen.add(location)
                 yield Uncovered(location=location, name=name, service=service)
 
 
-def _name(source: str, target: str, service: str, layout: Layout) -> str:
+def _name(mount: Listed, container: Listed, layout: Layout) -> str:
+    source: str = mount.get("Name") or mount["Source"]
+    target, service = mount["Destination"], container["Labels"][SERVICE]
     if is_anonymous(source):
-        return anonymous_name(target, service)
+        return anonymous_volume_name(mount, container)
     own = (each for each in layout.declared.mounts if each.source and (each.service, each.target) == (service, target))
     if name := next((each.name for each in own if layout.site.locate(each.volume or each.source) == source), None):
         return name
@@ -159,21 +207,23 @@ def changed_since(earlier: Manifest, containers: Sequence[Listed]) -> list[Liste
     return [each for each in containers if not is_same(each)]
 
 
-def other_deployment(
+def other_files(
     running: Sequence[Listed], manifest: Manifest, paths: Mapping[str, str], texts: Mapping[str, str]
 ) -> Iterator[str]:
-    """Yield how the snapshot's Compose files and images differ from those that run. Pure.
+    """Yield why a restore could not use the snapshot's Compose files. Pure.
 
     `paths` are those of `compose_paths`, and `texts` has the snapshot's file at each of them.
     """
-    for container in changed_since(manifest, running):
-        service = container["Labels"][SERVICE]
-        if not (image := manifest.images.get(service)):
-            yield f"the snapshot is from before the service {service} was deployed"
-        elif image.id != container["ImageID"]:
-            yield f"{service} runs another image than the snapshot names: a lost machine would get the earlier one"
-        else:
-            yield f"{service} runs with other Compose files or variables than the snapshot has"
+    stored = {name: texts[path] for name, path in paths.items() if path in texts}
+    is_yaml = {name: name.endswith((".yml", ".yaml", ".json")) for name in stored}
+    variables = shell_variables.find(
+        (text for name, text in stored.items() if is_yaml[name]),
+        (text for name, text in stored.items() if not is_yaml[name]),
+        manifest.docker,
+    )
+    if variables.unknown:
+        names = ", ".join(variables.unknown)
+        yield f"the Compose files need {names}, which no file and no container has; set that in .env"
     if missing := [name for name, path in paths.items() if path not in texts]:
         yield f"the snapshot lacks the Compose files {', '.join(missing)}"
     for container in running:
@@ -186,8 +236,11 @@ def other_deployment(
 
 def compose_paths(running: Sequence[Listed], manifest: Manifest) -> dict[str, str]:
     """Return the files with which the newest container was started, each with its path in the snapshot."""
-    labels = max(running, key=lambda each: each["Created"])["Labels"] if running else {}
-    files = [each for key in (_COMPOSE_FILES, _ENV_FILES) for each in labels.get(key, "").split(",") if each]
+    if not (running and manifest.has_compose_files):
+        return {}
+    labels = max(running, key=lambda each: each["Created"])["Labels"]
+    listed = (labels.get(_COMPOSE_FILES, ""), labels.get(_ENV_FILES) or f"{manifest.project['folder']}/.env")
+    files = [file for names in listed for file in names.split(",") if file]
     named, real = manifest.project["folder"], next((m.location for m in manifest.mounts if m.name == "."), None)
     return {
         each: snapshot_path(real + each.removeprefix(named) if real and is_in(each, named) else each) for each in files
@@ -222,22 +275,6 @@ def _file_problems(found: Compared, manifest: Manifest) -> Iterator[str]:
     for mount in manifest.mounts:
         if mount.is_data and (count := found.emptied.get(mount.path)):
             yield f"{mount.name} is empty in production, and has {counted(count, 'file')} in the snapshot"
-
-
-def _lacks(
-    found: Compared, manifest: Manifest, running: Sequence[Listed], exclude: Sequence[str], reported: set[str]
-) -> Iterator[str]:
-    if exclude:
-        yield f"what is excluded: {', '.join(exclude)}"
-    if names := [each for each in manifest.left_out if each not in {*exclude, *reported}]:
-        yield f"what haop cannot back up: {', '.join(names)}"
-    deployed_at = max((each["Created"] for each in running), default=0)
-    for path, at in found.edited_at.items():
-        if at > deployed_at + 1:  # Docker lists whole seconds
-            yield f"the {path.rpartition('/')[2]} of the last deployment: the snapshot has a later edit"
-    used = (manifest.images.get(each["Labels"][SERVICE]) for each in running)
-    if names := sorted({each.name for each in used if each and not each.published}):
-        yield f"the images that no registry has, and that must be built again: {', '.join(names)}"
 
 
 def _named(paths: Paths, manifest: Manifest) -> str:

@@ -22,7 +22,7 @@ from typing import Any
 from haop.application.mount_limits import is_in
 from haop.backup.files import mount_table
 from haop.backup.files.manifest import ROOT
-from haop.backup.files.protocol import WORK, Check
+from haop.backup.files.protocol import REPAIRED, WORK, Check
 from haop.backup.files.worker import backend, maintenance
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import FAILED, Restic, literal
@@ -48,6 +48,7 @@ class Compare:
     in_use: tuple[str, ...]  # files and folders of databases, which change without a new time
     compose_files: tuple[str, ...]
     others: tuple[str, ...]  # the mount points of what the containers have, and the snapshot seems to lack
+    attachments: tuple[str, ...] = ()  # the IDs of the images' snapshots
 
 
 @dataclass(slots=True)
@@ -71,7 +72,7 @@ class Compared:
     newer: Paths = field(default_factory=Paths)  # written since the snapshot
     emptied: dict[str, int] = field(default_factory=dict)  # mounts without files, and how many the snapshot has
     compose_files: dict[str, str] = field(default_factory=dict)  # their texts in the snapshot
-    edited_at: dict[str, float] = field(default_factory=dict)  # of those that production has with the same text
+    attachments: list[str] = field(default_factory=list)  # those of the job that the store has
     uncovered: list[str] = field(default_factory=list)  # those of `others` that have files
 
 
@@ -134,9 +135,7 @@ class Comparison:
         with suppress(OSError):  # production has removed it
             is_same, status = is_restored and _checksum(path) == _checksum(str(restored)), os.lstat(path)
             self.result.sampled += is_same
-            if is_same and path in self._compose_files:
-                self.result.edited_at[path] = status.st_mtime
-            elif not is_same and stat.S_ISREG(status.st_mode) and self._is_old(status):
+            if not is_same and stat.S_ISREG(status.st_mode) and self._is_old(status):
                 self.result.different.add(path)
 
     def _compare(self, node: Mapping[str, Any], path: str, mount: str) -> None:
@@ -214,6 +213,8 @@ def compare(repositories: Repositories, job: Compare) -> Compared:
         restic.run("restore", job.snapshot, f"--target={_SAMPLES}", *included, accepted=[FAILED])
     for path in chosen:
         comparison.compare_content(path, Path(_SAMPLES + path))
+    whole = {stored.id for stored in restic.snapshots() if REPAIRED not in stored.tags}
+    comparison.result.attachments = [attachment for attachment in job.attachments if attachment in whole]
     return comparison.result
 
 

@@ -311,6 +311,11 @@ class _Steps:
                 self._read_files(chosen, task, room.reserve(total) if free > room.reserve(total) + _CACHE_BYTES else 0)
             except NoRoom:
                 self._read_files(chosen, task, 0)
+            if task and chosen.manifest.dumps:
+                with self._progress.step("load the dumps") as report:
+                    self.report.problems += tuple(
+                        files.load_dumps(self._scratch, chosen, free - room.reserve(total), report)
+                    )
 
     def _read_files(self, chosen: StoredFiles, task: Task | None, reserve: int) -> None:
         report, began = self.report, time.monotonic()

@@ -40,6 +40,8 @@ class Application:
     def next_step(self) -> str:
         """What the operator does once the database runs."""
         project = self.found.project
+        if self.lost.is_from_record:
+            return ""
         if container := self.lost.keys.get("container_name"):
             return (
                 f"{container} lacks its former networks and limits; to get them: docker compose down, then create it "
@@ -75,12 +77,12 @@ def _protected(stored: StoredProject, config: str, root: Path, image: str | None
     listed = Docker().client.containers(all=True, filters={"name": name}) if name else ()
     if any(f"/{name}" in each["Names"] for each in listed):
         return None
-    if name and compose_project.default_file(root.parent):
-        raise Refused(f"{spec.container} does not exist", hint="create it as you always do; then repeat this command")
     if content := stored.files.get(DEFINITION.in_project):
         old = DEFINITION.decode(content)
     else:  # the container did not exist at any `haop up`
         old = Definition(volume="data", mount=image_layout(spec.postgres).mount, keys={})
+    if name and compose_project.default_file(root.parent) and not old.is_from_record:
+        raise Refused(f"{spec.container} does not exist", hint="create it as you always do; then repeat this command")
     unknown = ComposeProject(name=spec.container.project or f"{spec.name}-database", folder=str(root.parent), files=())
     lost = LostService(
         project=ComposeProject(**old.project) if old.project else unknown,
@@ -88,13 +90,18 @@ def _protected(stored: StoredProject, config: str, root: Path, image: str | None
         volume=old.volume,
         mount=old.mount,
         keys={**old.keys, "image": image or old.keys.get("image", f"postgres:{spec.postgres}"), "container_name": name},
+        is_from_record=old.is_from_record,
     )
     found = compose_files.find(lost, root.parent)
+    if image and lost.is_from_record:
+        raise Refused("--image: the container returns with its recorded image", hint="leave that option out")
     if image and not found.stand_in:
         raise Refused(f"--image: your Compose file decides the image of {service}", hint="name the image there")
     if not name:
         config = toml_text.with_key(config, TABLE, "project", found.project.name)
-    origin = Origin(project=asdict(found.project), service=service, volume=None)
+    origin = Origin(
+        project=asdict(found.project), service=name if name and old.is_from_record else service, volume=None
+    )
     return Application(
         lost=lost, found=found, config=config, write_record=partial(ORIGIN.write, root / DOT_HAOP, origin)
     )

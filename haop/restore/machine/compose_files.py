@@ -36,6 +36,7 @@ class LostService:
     mount: str
     keys: Mapping[str, Any] = field(repr=False)  # of the service, as far as the server needs them
     command: str = ""  # that takes up the user's own files, if their start is not enough
+    is_from_record: bool = False  # It had no Compose files on the disk, and returns from Docker's record.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,13 +56,9 @@ def find(lost: LostService, folder: Path) -> FoundService:
         Refused: the folder has only some of the files, or Compose cannot read them.
     """
     old = lost.project
-    project = replace(
-        old,
-        name="" if compose_project.has_default_name(old) and compose_project.name_for_folder(str(folder)) else old.name,
-        folder=str(folder),
-        files=_paths_in(folder, old.files, old.folder),
-        env_files=_paths_in(folder, old.env_files, old.folder),
-    )
+    if lost.is_from_record:
+        return FoundService(project=old, volume=lost.volume)
+    project = moved(old, folder)
     if folder.name != Path(old.folder).name or not compose_project.existing_files(project):
         _refuse_parent_folder(old, folder)
     if not compose_project.existing_files(project):
@@ -78,6 +75,17 @@ def find(lost: LostService, folder: Path) -> FoundService:
     volume = next((each["source"] for each in mounts if each.get("source")), None)
     project = replace(project, name=config["name"])
     return FoundService(project=project, volume=volume or moved_volume(lost.volume, old, project))
+
+
+def moved(old: ComposeProject, folder: Path) -> ComposeProject:
+    """Return the project with its files in another folder. Its name is empty if Compose takes that of the folder."""
+    return replace(
+        old,
+        name="" if compose_project.has_default_name(old) and compose_project.name_for_folder(str(folder)) else old.name,
+        folder=str(folder),
+        files=_paths_in(folder, old.files, old.folder),
+        env_files=_paths_in(folder, old.env_files, old.folder),
+    )
 
 
 def moved_volume(volume: str, old: ComposeProject, new: ComposeProject) -> str:

@@ -73,6 +73,7 @@ class FileRestore:
         if manifest.left_out:
             yield f"not in the backup: {', '.join(manifest.left_out)}"
         yield from chosen.remarks()
+        yield from choice.dump_ages(manifest)
         if manifest.images:
             yield f"get these images as they were then: {', '.join(self.image_names(with_digests=False))}"
 
@@ -133,6 +134,23 @@ class FileRestore:
                 f"{abridged_list(paths, len(paths))}; to get one: {command}"
             )
         return differences
+
+    def load_dumps(self, progress: Progress) -> Iterator[str]:
+        """Load the dumps into their mounts, once the servers' settings are back. Yield each that was not loaded."""
+        stored, manifest = self.stored, self.stored.manifest
+        for top in sorted({dump.top for dump in manifest.dumps.values() if dump.snapshot}):
+            mount = manifest.mount_of(top)
+            place = Place(mount, self.site.real(mount.source), {})
+            if any(mount_limits.is_in(place.location, path) for path in self.declined):
+                continue
+            try:
+                with restore.loaded_dumps(stored.repository, manifest, place, self.site, progress) as loaded:
+                    chosen = replace(stored.chosen, following=None)
+                    if restore.run(stored.repository, chosen, manifest, [place], progress, loaded=loaded).kept:
+                        yield f"{mount.name} has the files of a database already, which stay; {TO_GET}"
+            except HaopError as error:
+                command = file_command(mount.name, stored.chosen.snapshot.ended)
+                yield f"{mount.name} is empty: {error.message}; try again: {command}"
 
     def fit_to_database(self, recovery: Recovery, checks: Preflight, operator: Operator) -> None:
         """Add the next snapshot's uploads for a target whose time only the recovery has shown, and report a gap."""
@@ -201,7 +219,7 @@ def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FileRestore:
     name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
     site, project = ComposeLocation(folder, name), ComposeProject(name=name, folder=folder, files=())
     limits = mount_limits.detect_limits(root, spec, project, data=_data_directory(manifest, spec), repositories=())
-    places = restore.places(manifest, site)
+    limits, places = replace(limits, is_for_snapshots=True), restore.places(manifest, site)
     declined = {each.location: why for each in places if (why := limits.why_not(each.location))}
     if why := declined.get(os.path.realpath(folder)):
         raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")

@@ -125,9 +125,12 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
             assessment = install.start_earlier_data(cluster, checks, operator)
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
+            if application:
+                application.create_database(cluster.project)
             data = _activate_database(cluster, chosen, begun, checks, operator, skips_ids=answers.skips_ids)
             if chosen.files and application:
                 chosen.files.fit_to_database(data.recovery, checks, operator)
+                application.create_containers(data.cluster.project)
                 application.expect_files(data.cluster.project)
             elif not chosen.request.with_files:
                 files.expect_later(data.cluster.project, chosen.stored, chosen.request.source, operator)

@@ -104,6 +104,8 @@ def create_protected_container(cluster: Cluster, operator: Operator) -> None:
     if (container := runtime.server.inspect()) and container["State"]["Status"] != "created":
         return
     project = ComposeProject(**origin.project)
+    if container and not compose_project.existing_files(project):  # It has returned from Docker's record.
+        return
     try:
         with operator.step(f"create the container of {origin.service}"):
             compose_project.create(project, origin.service)

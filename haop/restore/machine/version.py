@@ -1,15 +1,18 @@
 """Gets the images that the application ran at the time of a snapshot, and starts it."""
 
 import os
+import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from haop.application import compose_project, images, services
+from haop.application import compose_project, containers, images, recreation, services
 from haop.application.compose_project import ComposeProject
+from haop.application.docker_record import service_of
 from haop.backup.files.file_kinds import is_code
-from haop.backup.files.manifest import Manifest
+from haop.backup.files.images import StoredImages
+from haop.backup.files.manifest import CONFIGURATION, Manifest
 from haop.clients.docker import helpers
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
@@ -21,65 +24,61 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 
-def provide(project: ComposeProject, manifest: Manifest, operator: Operator, *, is_latest: bool) -> Iterator[str]:
-    """Get the images and external networks for the user's Compose files. Yield each reason not to start them."""
+def configuration(project: ComposeProject, manifest: Manifest) -> dict[str, Any]:
+    """Return the merged configuration with each service that had a container; empty without Compose files."""
+    if not manifest.has_compose_files:
+        return {}
     config = compose_project.configuration(project)
-    if extra := [each for each in _ran(project, manifest) if each not in config["services"]]:  # they have profiles
+    known = {*manifest.running, *manifest.deployed_at} & {*compose_project.service_names(project)}
+    if extra := sorted(known - config["services"].keys()):  # They have profiles.
         config = compose_project.configuration(project, *config["services"], *extra)
-    _create_networks(config, operator)
-    declared, by_name = config["services"], dict[str, list[str]]()
-    for service in sorted(declared.keys() & manifest.images.keys(), key=lambda each: each not in manifest.running):
-        by_name.setdefault(declared[service].get("image") or f"{config['name']}-{service}", []).append(service)
+    return config
+
+
+def provide(
+    project: ComposeProject,
+    config: Mapping[str, Any],
+    names: Mapping[str, str],
+    stored: StoredImages,
+    operator: Operator,
+    *,
+    is_latest: bool,
+) -> Iterator[str]:
+    """Give each service's recorded image its name among `names`. Yield each reason not to start the application."""
+    manifest, declared, by_name = stored.manifest, config.get("services", {}), dict[str, list[str]]()
+    used = manifest.images.keys() & {*declared, *map(service_of, manifest.docker.containers)}
+    for service in sorted(used, key=lambda service: (service not in manifest.running, service)):
+        by_name.setdefault(names[service], []).append(service)
     for name, users in by_name.items():
-        image, builder = manifest.images[users[0]], next((each for each in users if "build" in declared[each]), None)
-        if manifest.database in users:  # any image of its major version will do
-            if image.published:
+        image = manifest.images[users[0]]
+        builder = next((service for service in users if "build" in declared.get(service, {})), None)
+        if manifest.database in users:  # Any image of its major version will do.
+            if image.published or image.id in manifest.stored_images:
                 with tolerated(f"{users[0]} gets the present {name}"), operator.step(f"get the image {name}") as report:
-                    _pull_or_build(image, name, project, None, report)
+                    _get(image, name, stored, report)
             continue
         try:
             with operator.step(f"get the image {name}") as report:
-                is_built = _pull_or_build(image, name, project, builder, report)
+                is_built = _get_or_build(image, name, stored, report, project=project, builder=builder)
         except HaopError as error:
             yield f"cannot get {image.name} for {', '.join(users)}: {error.reason}; {_way_out(image, name, builder)}"
             continue
-        if is_built and builder:
+        if not Docker().has_image(name) and declared:
+            operator.caution(
+                f"no registry has {name}, and Docker forgets the digest of an image that it loads from a backup; "
+                f"before the next docker compose up, give {', '.join(users)} the image {_without_digest(name, image)}"
+            )
+        elif is_built and builder:
             operator.remark(f"{name} is a new build from the restored files")
             newer = None if is_latest else _newer_code(config, builder, manifest.deployed_at.get(builder))
             if newer:
                 yield f"{name} may be a later version: {os.path.relpath(newer)} changed after the last deployment"
 
 
-def start(project: ComposeProject, manifest: Manifest, progress: Progress) -> None:
-    """Start the services that ran, or if none did those of a plain start."""
-    declared = compose_project.configuration(project, *_ran(project, manifest))["services"]
-    if names := [name for name in declared if name != manifest.database]:
-        with progress.step("start the application"):
-            compose_project.start(project, *names, keeps_images=True)
-
-
-def require_running(project: ComposeProject, manifest: Manifest, progress: Progress) -> list[str]:
-    """Observe the services that `start` has started. Return the others."""
-    ran = _ran(project, manifest)
-    declared = compose_project.configuration(project, *ran)["services"]
-    if names := [name for name in declared if name != manifest.database]:
-        # A job such as a migration may have been running, and ends by itself.
-        servers = [each for each in ran if declared[each].keys() & {"ports", "expose", "healthcheck"}]
-        services.require_running(project, names, servers, progress)
-    return [
-        each for each in compose_project.configuration(project)["services"] if each not in {*names, manifest.database}
-    ]
-
-
-def _ran(project: ComposeProject, manifest: Manifest) -> list[str]:
-    return [
-        each for each in compose_project.service_names(project) if each in {*manifest.running} - {manifest.database}
-    ]
-
-
-def _create_networks(config: Mapping[str, Any], operator: Operator) -> None:
+def create_unrecorded_networks(config: Mapping[str, Any], operator: Operator) -> None:
+    """Create the external networks that the record lacks, because no container had them, or 0.6.0 has written it."""
     docker = Docker()
-    for name in (each["name"] for each in config.get("networks", {}).values() if each.get("external")):
+    for name in (network["name"] for network in config.get("networks", {}).values() if network.get("external")):
         if not docker.have_networks(name):
             helpers.ensure_network(docker, name)
             operator.caution(
@@ -87,24 +86,84 @@ def _create_networks(config: Mapping[str, Any], operator: Operator) -> None:
             )
 
 
-def _pull_or_build(
-    image: Image, name: str, project: ComposeProject, builder: str | None, report: Callable[[str], None]
+def start(project: ComposeProject, manifest: Manifest, progress: Progress) -> None:
+    """Start the services that ran, or if none did those of a plain start."""
+    docker, declared = Docker(), _to_start(project, manifest)
+    with progress.step("start the application"):
+        present = containers.of_project(docker, project.name)
+        hashes = {service: details["Config"]["Labels"].get(CONFIGURATION) for service, details in present.items()}
+        if others := [
+            name for name in declared if not hashes.get(name) or hashes[name] != manifest.configurations.get(name)
+        ]:
+            compose_project.create(project, *others, keeps_images=True)
+        # `docker compose up` runs the hooks of a service, but would fail to pull an image that is known only by its ID.
+        is_pullable = not any(details["Config"]["Image"].startswith("sha256:") for details in present.values())
+        if declared and is_pullable:
+            compose_project.start(project, *declared, keeps_images=True, keeps_containers=True)
+        rest = {*manifest.running, *declared} - {*manifest.databases, *(declared if is_pullable else ())}
+        recreation.start(docker, containers.all_of_project(docker, project.name), rest, besides=manifest.databases)
+
+
+def require_running(project: ComposeProject, manifest: Manifest, progress: Progress) -> list[str]:
+    """Observe the services that `start` has started. Return the others."""
+    declared, ran = _to_start(project, manifest), {*manifest.running} - {*manifest.databases}
+    if names := {*declared, *ran}:
+        # A job such as a migration may have been running, and ends by itself.
+        servers = [name for name in ran if declared.get(name, {}).keys() & {"ports", "expose", "healthcheck"}]
+        services.require_running(project, names, servers if declared else ran, progress)
+    usual = compose_project.configuration(project)["services"] if manifest.has_compose_files else ()
+    return [name for name in usual if name not in {*names, manifest.database}]
+
+
+def _to_start(project: ComposeProject, manifest: Manifest) -> dict[str, Any]:
+    """Return the configuration of each service that Compose starts: those that ran, and those that they need."""
+    if not manifest.has_compose_files:
+        return {}
+    ran = [name for name in compose_project.service_names(project) if name in {*manifest.running} - {manifest.database}]
+    declared = compose_project.configuration(project, *ran)["services"]
+    return {name: keys for name, keys in declared.items() if name != manifest.database}
+
+
+def _get_or_build(
+    image: Image,
+    name: str,
+    stored: StoredImages,
+    report: Callable[[str], None],
+    *,
+    project: ComposeProject,
+    builder: str | None,
 ) -> bool:
     """Give the recorded image this name, or else build one. Return whether it was built."""
-    docker = Docker()
-    if images.has_same_image(docker, name, image):
-        return False
-    if SourceImage(name=name, image=image, services=()).names_other_version:
-        raise HaopError(f"the Compose files name another version, {name}")
     try:
-        image_transfer.provide(docker, None, image, name, report)
+        _get(image, name, stored, report)
     except HaopError:
-        if not builder:
+        if not builder or SourceImage(name=name, image=image, services=()).names_other_version:
             raise
         report("build it")
         compose_project.build(project, builder)
         return True
     return False
+
+
+def _get(image: Image, name: str, stored: StoredImages, report: Callable[[str], None]) -> None:
+    """Find the recorded image on this machine, in its registry, or in the backup."""
+    docker = Docker()
+    if images.has_same_image(docker, name, image):
+        return
+    if SourceImage(name=name, image=image, services=()).names_other_version:
+        raise HaopError(f"the Compose files name another version, {name}")
+    try:
+        image_transfer.provide(docker, stored, image, name, report)
+    except HaopError:
+        if "@" not in name or image.id not in stored.manifest.stored_images:
+            raise
+        image_transfer.provide(docker, stored, image, _without_digest(name, image), report)
+
+
+def _without_digest(name: str, image: Image) -> str:
+    """Return a name for an image that is pinned by its digest, which no other version has."""
+    repository = re.sub(r"(:[^:/@]*)?@.*", "", name)
+    return f"{repository}:restored-{image.fingerprint[:12]}"
 
 
 def _way_out(image: Image, name: str, builder: str | None) -> str:

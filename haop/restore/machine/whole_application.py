@@ -1,7 +1,8 @@
 """The steps of `haop restore machine` around the database's restore, if the store has the application's files."""
 
 import os
-from collections.abc import Iterator, Sequence
+import shlex
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -9,11 +10,14 @@ from pathlib import Path
 from haop.application import override_file, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
+from haop.application.docker_record import service_of
+from haop.application.mount_names import is_anonymous
 from haop.application.override import Override
 from haop.application.stack import Stack
 from haop.application.stack_record import stack_of
 from haop.backup.files import setup as file_backup
 from haop.backup.files.choice import moment
+from haop.backup.files.images import StoredImages
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import deployed_override
 from haop.core.cluster import Cluster
@@ -23,7 +27,8 @@ from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
 from haop.restore.checks import deployment
 from haop.restore.checks.versions import StoredSnapshots
-from haop.restore.machine import compose_files, plan, secrets, version
+from haop.restore.machine import compose_files, containers, plan, secrets, version
+from haop.restore.machine.containers import Recreation
 from haop.restore.machine.files import TO_GET, FileRestore
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
@@ -33,6 +38,7 @@ from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
+from haop.steps.protect.records import ORIGIN
 from haop.system.dialogue import Operator, on_interrupt
 
 
@@ -52,7 +58,8 @@ def prepare(
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
         if private_folder.is_missing(planned.root):
             private_folder.unlink(planned.root)
-        others = _restore_files(files, planned, operator)
+        others = [*_restore_files(files, planned, operator)]
+        others += containers.restore_variables(stored.manifest, files.site, operator)
         try:
             fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, request, has_files=True)
             files.require_no_database(fitted.spec)
@@ -68,10 +75,21 @@ def prepare(
         if fitted.application and not (found := fitted.application.found).stand_in:
             try:
                 with compose_files.users_own(found.project, stored.manifest.database) as project:
-                    doubts += version.provide(project, stored.manifest, operator, is_latest=stored.is_latest)
+                    doubts += _provide(files, project, operator)
             except HaopError as error:
                 doubts.append(f"the application's images were not restored: {error.message}")
+        doubts += files.load_dumps(operator)
     return replace(fitted, stored=planned.stored, snapshot=stored.chosen.snapshot.id, doubts=doubts)
+
+
+def _provide(files: FileRestore, project: ComposeProject, operator: Operator) -> Iterator[str]:
+    """Get the images, the networks and the volumes, and yield each reason not to start the application."""
+    stored, config = files.stored, version.configuration(project, files.stored.manifest)
+    recreation = Recreation.of(stored.manifest, files.site, project, config)
+    yield from recreation.create_networks_and_volumes(operator)
+    version.create_unrecorded_networks(config, operator)
+    images = StoredImages(stored.repository, stored.manifest)
+    yield from version.provide(project, config, recreation.image_names, images, operator, is_latest=stored.is_latest)
 
 
 class ApplicationStart:
@@ -88,6 +106,37 @@ class ApplicationStart:
     def summary(self) -> str:
         """The restored files, for the outcome."""
         return f"the application's files of {moment(self._files.stored.chosen.snapshot.began)}"
+
+    def create_database(self, project: Project) -> None:
+        """Create the container of a protected database from the record. Without that, Compose creates it."""
+        if project.spec.container and (origin := ORIGIN.read_if_intact(project)):
+            self._create(ComposeProject(**origin.project), [origin.service])
+
+    def create_containers(self, project: Project) -> None:
+        """Create the other containers, so that they get their anonymous volumes whoever starts them."""
+        manifest = self._files.stored.manifest
+        if application := stack_of(project):
+            self._create(application.project, manifest.images.keys() - {*manifest.databases})
+
+    def _create(self, project: ComposeProject, services: Collection[str]) -> None:
+        manifest = self._files.stored.manifest
+        if not manifest.docker.containers and not manifest.docker.removed:
+            return
+        try:
+            with (
+                self._operator.step("create the containers"),
+                compose_files.users_own(project, manifest.database) as own,
+            ):
+                recreation = Recreation.of(manifest, self._files.site, project, version.configuration(own, manifest))
+                failures = [*recreation.create_containers(services)]
+        except HaopError as error:
+            failures = [error.message]
+        has_volumes = any(is_anonymous(mount.location) for mount in manifest.mounts)
+        for failure in failures:
+            if manifest.has_compose_files and not has_volumes:
+                self._checks.note(f"{failure}; Compose creates that container from its files")
+            else:
+                self._checks.missing(f"a container is not back with its volumes: {failure}")
 
     def expect_files(self, project: Project) -> None:
         """Give the first snapshot the restored one to compare with. The guard may begin it before `finish` runs."""
@@ -134,6 +183,9 @@ class ApplicationStart:
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
         override = application.override
         command = start_command.command(override) if override else start_command.of_project(application.project)
+        if not (manifest := files.stored.manifest).has_compose_files:
+            ran = (details for details in manifest.docker.containers if service_of(details) in manifest.running)
+            command = shlex.join(["docker", "start", *(details["Name"].lstrip("/") for details in ran)])
         if not (self._is_started or self._fits()):
             checks.missing(f"{done}, but the application may not fit them, and was not started")
             return f"see to what is missing; then: {command}"
@@ -168,7 +220,10 @@ def _as_deployed(planned: Plan, manifest: Manifest) -> StoredProject:
         override = deployed_override(adoption.override, moved, planned.root.name)
         files[ADOPTION.in_project] = ADOPTION.typed(AdoptionRecord).encode(replace(adoption, override=override))
     elif content := files.get(DEFINITION.in_project):
-        files[DEFINITION.in_project] = DEFINITION.encode(replace(DEFINITION.decode(content), project=manifest.project))
+        definition = replace(
+            DEFINITION.decode(content), project=manifest.project, is_from_record=not manifest.has_compose_files
+        )
+        files[DEFINITION.in_project] = DEFINITION.encode(definition)
     return replace(stored, files=files)
 
 

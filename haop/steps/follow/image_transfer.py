@@ -7,7 +7,7 @@ from haop.application import compose_project, images
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.images import ServiceImage
-from haop.clients.docker import compose, engine
+from haop.clients.docker import compose
 from haop.clients.docker.daemon import Docker
 from haop.errors import CommandFailed, HaopError
 from haop.model.application_report import Image
@@ -69,7 +69,7 @@ def provide_for_idle_service(remote: Remote, image: ServiceImage, project: Compo
 
 def _fetch(docker: Docker, remote: ImageOrigin | None, image: Image, report: Callable[[str], None]) -> str:
     """Find the image on this machine, in its registry, or on the other machine. Returns a reference to it."""
-    if found := find_local(docker, image):
+    if found := images.find_local(docker, image):
         return found
     why = "no registry has it"
     for published in image.published:
@@ -82,13 +82,6 @@ def _fetch(docker: Docker, remote: ImageOrigin | None, image: Image, report: Cal
     if not remote:
         raise HaopError(why)
     remote.fetch_image(image.id, report)
-    if found := find_local(docker, image):
+    if found := images.find_local(docker, image):
         return found
     raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
-
-
-def find_local(docker: Docker, image: Image) -> str | None:
-    """Return a name or the ID under which this machine has the other machine's image; None if it lacks it."""
-    with engine.translate_errors("list images"):
-        references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
-    return next((each for each in references if images.has_same_image(docker, each, image)), None)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from haop.application import compose_project, exposed_backups, exposure
 from haop.application.adoption_record import AdoptedVolume
+from haop.application.compose_project import ComposeProject
 from haop.application.mount_limits import OwnFiles
 from haop.application.stack import Database, Stack
 from haop.backup import default_folder
@@ -58,17 +59,18 @@ class Plan:
     secrets: exposure.Move | None = None  # None: they stay in the project folder
 
     @property
-    def application(self) -> Stack | None:
+    def application(self) -> Stack:
         return application_of(self.container, self.root, self.spec)
 
 
-def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Stack | None:
-    """Return the application around a database's container; None if Compose has not created that."""
-    if not (container.project and container.service):
-        return None
+def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Stack:
+    """Return the application around a database's container."""
     data = AdoptedVolume.of(container.mounts, container.environment.get("PGDATA", ""), spec.postgres)
     volume = data.volume if data else None
-    return Stack(container.project, (Database(container.service, volume),), OwnFiles.of(root, spec))
+    project, service = container.project, container.service
+    if not (project and service):
+        project, service = ComposeProject.around(container.name), container.name
+    return Stack(project, (Database(service, volume),), OwnFiles.of(root, spec))
 
 
 def find_container(reference: str, base: Path) -> OldContainer:

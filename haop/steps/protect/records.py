@@ -70,6 +70,7 @@ class Definition:
     volume: str  # or a folder; it has the data directory
     mount: str
     keys: dict[str, Any] = field(repr=False)  # of a Compose service
+    is_from_record: bool = False  # Only a restore sets this, for a snapshot without Compose files.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

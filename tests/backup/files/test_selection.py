@@ -7,6 +7,7 @@ import time
 from collections import defaultdict
 from contextlib import chdir
 from dataclasses import asdict, replace
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from unittest.mock import Mock, patch
@@ -27,6 +28,7 @@ from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import Placement, Restore, Take
 from haop.backup.files.records import SELECTION, STATUS, Status
 from haop.backup.files.worker import inventory, restore, snapshot
+from haop.backup.store.verdict import obstacles_of_files
 from haop.errors import HaopError, Refused
 from tests.backup.files.application import write
 
@@ -57,7 +59,14 @@ def selected(base, *containers, data=None):
         declared=DeclaredProject(project="shop", mounts=(uploads,), services={"app": {"image": "app"}}),
         database="db",
         data=data or DataDirectory("shop_data"),
-        limits=mount_limits.MountLimits(folder="", closed={}, system=(), homes=(), volume_prefixes=("ha_",), bound={}),
+        limits=mount_limits.MountLimits(
+            folder="",
+            closed={"/mnt/share": mount_limits.storage_omission("nfs4")},
+            system=("/etc", "/usr", *(f"/home/ana/{name}" for name in (".cache", ".config", ".local", ".ssh"))),
+            homes=("/home/ana",),
+            volume_prefixes=("ha_",),
+            bound={},
+        ),
         users={},
         user=0,
         group=0,
@@ -68,7 +77,7 @@ def selected(base, *containers, data=None):
         f"shop_{key}": {"Labels": {f"{LABEL}.project": "shop", f"{LABEL}.volume": key}} for key in ("media", "data")
     }
     layout = deployed.follow(layout, Observed(containers, volumes))
-    return selection.choose(layout, [each.listed for each in containers], (), None)
+    return selection.choose(layout, (), None)
 
 
 def surveyed(latest, *containers):
@@ -229,11 +238,60 @@ import wave
     assert "ModuleNotFoundError" in done.stderr
 
 
-def test_hint_for_compose_files_in_another_tool_names_no_missing_folder():
-    project = ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"])
-    with pytest.raises(Refused, match="not on this machine's disk") as raised:
-        mounts.declarations(Stack(project))
-    assert ("--no-backup-files" in raised.value.hint, "/artifacts" in raised.value.hint) == (True, False)
+def test_compose_files_that_are_gone_are_refused_unless_they_were_never_there(tmp_path):
+    stack = Stack(ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"]))
+    assert mounts.declarations(stack, None).services == {}
+    with pytest.raises(Refused, match="no longer in /artifacts/k8w0"):
+        mounts.declarations(stack, selected(tmp_path))
+
+
+ANONYMOUS = "a" * 64
+
+
+@pytest.mark.parametrize(
+    ("service", "source", "saved_as"),
+    [
+        ("app", ANONYMOUS, "/target of app"),
+        ("db", "shop_media", "media"),
+        ("app", "/home/ana/.config/appdata/uploads", "/home/ana/.config/appdata/uploads"),
+        ("app", "/home/ana/.local/share/app", "/home/ana/.local/share/app"),
+        ("app", "/home/ana/.cache/models", "/home/ana/.cache/models"),
+        ("app", "/etc/letsencrypt", "/etc/letsencrypt"),
+        ("app", "/usr/local/etc/app", "/usr/local/etc/app"),
+        *(
+            ("app", source, None)
+            for source in (
+                *(
+                    "/etc",
+                    "/etc/ssl/certs",
+                    "/etc/localtime",
+                    "/etc/os-release",
+                    "/usr/local/bin/tool",
+                    "/usr/share/fonts",
+                ),
+                *("/home/ana/.ssh", "/home/ana/.config", "/home/ana/.config/gcloud", "/home/ana/.local/share"),
+                *("/home/ana/.local/bin/tool", "/home/ana/.local/share/docker/volumes/other"),
+            )
+        ),
+    ],
+)
+def test_each_mount_with_data_is_saved_and_the_others_are_named(tmp_path, service, source, saved_as):
+    chosen = selected(tmp_path, container(service, tmp_path / "1", f"{source}:/target"))
+    names = [mount.name for mount in chosen.manifest.mounts if mount.name not in {".", "uploads"}]
+    assert (names, len(chosen.omitted), chosen.unsaved) == (([saved_as], 0, {}) if saved_as else ([], 1, {}))
+
+
+@pytest.mark.parametrize("source", ["/mnt/share/uploads", "/home/ana"])
+def test_mount_that_cannot_be_saved_makes_the_answer_no_until_it_is_excluded(tmp_path, source):
+    chosen = selected(tmp_path, container("app", tmp_path / "1", f"{source}:/target"))
+    ((why, _),) = obstacles_of_files([*findings.of_unsaved(chosen.unsaved)], datetime.now(UTC))
+    assert source in why
+    assert selection.choose(Layout.of(chosen), [source], None).unsaved == {}
+
+
+def test_wal_folder_of_the_database_is_left_out(tmp_path):
+    database = container("db", tmp_path / "1", f"shop_data:{DATA}", "shop_media:/wal", data=DataDirectory("shop_data"))
+    assert "media" not in locations(selected(tmp_path, replace(database, wal_folder="/wal")))
 
 
 UPLOADS = Contents(name="uploads", targets=("/uploads of app",), files=0, at=1, is_data=True)

@@ -1,112 +1,37 @@
 """Stacks that belong to no cluster: their snapshots, their schedule, their retention and their restore."""
 
-import json
 import secrets
 import time
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import pytest
 
-from haop.application.compose_project import ComposeProject, run_compose
+from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.stack import Database, Stack
-from haop.backup.config import Archive
-from haop.backup.files import jobs, mounts, replacement, restore, schedule, setup
-from haop.backup.files.choice import Choice
+from haop.backup.files import schedule
 from haop.backup.files.protocol import REHEARSAL, Prune, RetainedBackup
-from haop.backup.files.status import StatusStore
-from haop.backup.files.task import Task
-from haop.clients.docker.daemon import Docker
-from haop.errors import HaopError, Refused
-from haop.system.progress import NO_PROGRESS
+from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests.backup.files.application import described, fill, write
+from tests.backup.files.stacks import (
+    APP,
+    DATA,
+    Backups,
+    deploy,
+    listed,
+    project,
+    replace_mount,
+    restore_elsewhere,
+    task_for,
+)
 from tests.backup.files.stores import files, revive_locks, store
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
 
-__all__ = ["files", "store"]  # fixtures
+__all__ = ["files", "project", "store"]  # fixtures
 
 pytestmark = pytest.mark.timeout(600)
-
-APP = {"image": "debian:trixie-slim", "command": ["sleep", "infinity"], "init": True}
-DATA = "/var/lib/postgresql/data"
-
-
-@dataclass
-class Backups:
-    """Stands for the backups of a database, which another part of haop takes."""
-
-    retained: tuple[RetainedBackup, ...] = ()
-
-    def wal_position(self):
-        return "1:0/3000000"
-
-    def retained_backups(self):
-        return self.retained
-
-    def has_other_data(self):
-        return False
-
-
-@pytest.fixture
-def project(folder):
-    require_compose()
-    name = f"stack{secrets.token_hex(3)}"
-    yield (made := ComposeProject(name=name, folder=str(folder / name), files=[str(folder / name / "compose.yaml")]))
-    run_compose(made, "down", "--volumes", "--timeout=0")
-    docker("volume", "rm", "--force", jobs.cache_volume(name))
-
-
-def deploy(folder, project, services, volumes=()):
-    document = {"services": services, "volumes": {name: {} for name in volumes}}
-    write(folder / project.name / "compose.yaml", json.dumps(document))
-    run_compose(project, "up", "--detach")
-
-
-def task_for(folder, stack):
-    """Return a task whose snapshots expire at once, unless something needs them."""
-    backups, records = folder / "backups", folder / "records"
-    (backups / "haop-files").mkdir(parents=True)
-    records.mkdir()
-    task = Task(
-        stack=stack,
-        repository=jobs.FileRepository(cluster=stack.project.name, cluster_id="0123", store=None, folder=str(backups)),
-        selection=replace(mounts.select(stack, str(backups), (), None), repository=str(backups)),
-        archive=Archive(repository=str(backups), keep_seconds=0, try_seconds=0),
-        status=StatusStore(str(records), (), ""),
-    )
-    setup.resume(task, NO_PROGRESS)
-    return task
-
-
-def listed(task):
-    return restore.list_snapshots(task.repository, None, NO_PROGRESS)
-
-
-def restore_elsewhere(task, snapshot, site):
-    manifest = restore.read_manifest(task.repository, listed(task), snapshot, NO_PROGRESS)
-    places = restore.places(manifest, site)
-    restore.run(task.repository, Choice(snapshot), manifest, places, NO_PROGRESS)
-    return manifest
-
-
-def replace_mount(folder, task, snapshot, name):
-    """Put a mount of a snapshot in place of the present one, and return the services that were stopped for it."""
-    manifest = restore.read_manifest(task.repository, listed(task), snapshot, NO_PROGRESS)
-    places = restore.places(manifest, ComposeLocation.of(task.stack.project))
-    (place,) = (replace(place, other_name="replaced") for place in places if place.mount.name == name)
-    around = replacement.Surroundings.of(task.stack, task.archive, task.selection)
-    done = replacement.run(
-        task.repository,
-        Choice(snapshot),
-        manifest,
-        place,
-        around=around,
-        records=folder / "records",
-        progress=NO_PROGRESS,
-    )
-    return done.users.services
 
 
 def test_stack_without_postgresql_is_snapshotted_pruned_and_restored(folder, project):
@@ -184,20 +109,29 @@ def test_stack_with_two_databases_is_snapshotted_pruned_and_restored(folder, pro
     assert start_times() == started
 
 
-def test_single_container_shows_its_mounts_image_and_network(folder):
+def test_stack_of_a_container_has_those_that_share_its_network_or_link_to_it():
     require_compose()
     name = f"single{secrets.token_hex(3)}"
+    options = {
+        "": [f"--network={name}"],
+        "-app": [f"--network={name}"],
+        "-other": [],
+        "-job": ["--rm", f"--network={name}"],
+    }
+    docker("network", "create", name)
     try:
-        for container in (name, f"{name}-other"):
-            docker("create", "--name", container, "--volume", f"{folder}:/data", APP["image"], "true")
-        observed = Stack(name).observe()
+        for suffix, own in options.items():
+            docker("create", "--name", name + suffix, *own, APP["image"], "true")
+        docker("create", "--name", f"{name}-linking", f"--link={name}-other:db", APP["image"], "true")
+        stacks = [Stack(ComposeProject.around(name + suffix)).observe() for suffix in ("", "-other")]
     finally:
-        docker("rm", "--force", name, f"{name}-other")
+        docker("rm", "--force", f"{name}-linking", *(name + suffix for suffix in options))
+        docker("network", "rm", name)
 
-    assert (observed.mounts, observed.networks) == ({name: [str(folder)]}, {name: ["bridge"]})
-    assert observed.images(Docker())[name].id == docker("image", "inspect", "--format={{.Id}}", APP["image"]).strip()
-    with pytest.raises(Refused, match="belongs to no Compose project"):
-        mounts.select(Stack(name), str(folder), (), None)
+    assert [sorted(stack.images(Docker())) for stack in stacks] == [
+        [name, f"{name}-app"],
+        [f"{name}-linking", f"{name}-other"],
+    ]
 
 
 def test_machine_that_becomes_production_removes_the_locks_of_the_lost_one(folder, project, files, store):

@@ -7,12 +7,14 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
+from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 from haop.backup.files import protocol
 from haop.backup.files.worker import (
+    attachment,
     backend,
     deleted,
     listing,
@@ -38,9 +40,11 @@ _READING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.Restore: restore.run,
     protocol.FindDeleted: deleted.find,
     protocol.Check: maintenance.check,
+    protocol.Fetch: attachment.fetch,
 }
 _WRITING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.Inspect: repositories.inspect,
+    protocol.Attach: attachment.store,
     protocol.Take: snapshot.take,
     protocol.Prune: maintenance.prune,
     protocol.Repair: maintenance.repair,
@@ -58,26 +62,27 @@ def main() -> None:
     os.chdir(protocol.WORK)
     requests = _requests()
     request = next(requests)
+    send = partial(_send, sys.stderr if request["kind"] == "Fetch" else sys.stdout)
     store = converted(request["store"], Store) if request["store"] else None
     try:
         if request["kind"] == "Survey":
             _survey(request["job"])
             return
         if (kind := getattr(protocol, request["kind"])) in _WITHOUT_REPOSITORY:
-            _send(result=_WITHOUT_REPOSITORY[kind](converted(request["job"], kind)))
+            send(result=_WITHOUT_REPOSITORY[kind](converted(request["job"], kind)))
             return
         writes = kind in _WRITING
-        found = Repositories(Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text)))
+        found = Repositories(Restic(backend.connect(store, writes=writes), lambda text: send(progress=text)))
         while True:
             kind = getattr(protocol, request["kind"])
-            _send(result=(_READING | _WRITING)[kind](found, converted(request["job"], kind)))
+            send(result=(_READING | _WRITING)[kind](found, converted(request["job"], kind)))
             if not request["is_shared"]:
                 return
             request = next(requests)
     except protocol.SnapshotsLost as error:
-        _send(lost=error.message)
+        send(lost=error.message)
     except (HaopError, OSError) as error:
-        _send(error=str(error))
+        send(error=str(error))
 
 
 def _survey(job: Any) -> None:
@@ -85,7 +90,7 @@ def _survey(job: Any) -> None:
     from haop.backup.files import survey  # noqa: PLC0415 - no other job needs its many imports
 
     def give_up() -> None:
-        _send(error="a file system with a mount of the application does not answer")
+        _send(sys.stdout, error="a file system with a mount of the application does not answer")
         os._exit(1)
 
     deadline = threading.Timer(_SURVEY_SECONDS, give_up)
@@ -93,7 +98,7 @@ def _survey(job: Any) -> None:
     try:
         request = converted(job, survey.Survey)
         machine_root.enter(request.layout.home)
-        _send(result=survey.run(request))
+        _send(sys.stdout, result=survey.run(request))
     finally:
         deadline.cancel()
 
@@ -105,8 +110,8 @@ def _requests() -> Iterator[Any]:
         yield json.loads(Path(protocol.WORK, protocol.JOB_FILE).read_bytes())
 
 
-def _send(**message: object) -> None:
-    sys.stdout.write(json.dumps(message, default=asdict) + "\n")
+def _send(file: TextIO, **message: object) -> None:
+    file.write(json.dumps(message, default=asdict) + "\n")
 
 
 if __name__ == "__main__":

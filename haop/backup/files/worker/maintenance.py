@@ -3,36 +3,76 @@
 import socket
 import time
 from bisect import bisect
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
+from itertools import pairwise
 
-from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot, StructureCheck
+from haop.backup.files.protocol import (
+    ATTACHMENT,
+    DEPLOYED,
+    INTERIM,
+    NAME,
+    NEEDS,
+    Check,
+    Prune,
+    Repair,
+    Snapshot,
+    StructureCheck,
+)
 from haop.backup.files.worker import damage
 from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
 from haop.backup.files.worker.restic import Restic
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
+_INTERIM_SECONDS = 2 * 24 * 3600
 
 
 def prune(repositories: Repositories, job: Prune) -> int:
     """Remove the expired snapshots and their data, and return their number."""
     restic = repositories.newest
-    if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
+    listed = [] if restic.backend.refuses_deletion else restic.snapshots()
+    if not (snapshots := [snapshot for snapshot in listed if ATTACHMENT not in snapshot.tags]):
         return 0
     if job.backups:
         since = min([time.time() - job.keep_seconds, *(backup.ended for backup in job.backups if backup.has_later_wal)])
     else:
         since = min(time.time(), snapshots[-1].began) - job.keep_seconds
     names = {backup.id for backup in job.backups}
-    removable = [snapshot for snapshot in snapshots if snapshot.tags.get(NAME) not in names]
+    removable = [snapshot for snapshot in listed if snapshot.tags.get(NAME) not in names]
     if not (restic.backend.folder and job.backups):  # Another cluster's backups never expire, and are not known here.
         removable = [snapshot for snapshot in removable if snapshot.cluster_id == socket.gethostname()]
-    moments = [*(backup.ended for backup in job.backups), *job.moments]
-    ids = [snapshot.id for snapshot in expired(snapshots, since, moments) if snapshot in removable]
+    moments = [*(backup.ended for backup in job.backups), *job.moments, *job.held]
+    thin = thinned(snapshots, time.time() - _INTERIM_SECONDS, job.held)
+    old = expired([snapshot for snapshot in snapshots if snapshot.id not in thin], since, moments)
+    ids = unneeded(listed, {*thin, *(snapshot.id for snapshot in old)}, {snapshot.id for snapshot in removable})
     if ids:
         restic.run("forget", *ids)
     restic.run("prune", "--max-repack-size=256M" if restic.backend.folder else "--max-unused=10%")
-    return len(ids)
+    return sum(snapshot.id in ids for snapshot in snapshots)
+
+
+def thinned(snapshots: Sequence[Snapshot], before: float, held: Sequence[float]) -> set[str]:
+    """Return the IDs of the interim snapshots before a time, except the last one before a deployment or a held time."""
+    ids = set()
+    for cluster_id in {snapshot.cluster_id for snapshot in snapshots}:
+        for snapshot, following in pairwise(snapshot for snapshot in snapshots if snapshot.cluster_id == cluster_id):
+            is_last = DEPLOYED in following.tags or any(snapshot.ended <= at < following.ended for at in held)
+            if INTERIM in snapshot.tags and snapshot.ended < before and not is_last:
+                ids.add(snapshot.id)
+    return ids
+
+
+def unneeded(listed: Sequence[Snapshot], unwanted: Set[str], removable: Set[str]) -> set[str]:
+    """Return the removable IDs of the unwanted snapshots and of the attachments, unless one that stays needs them.
+
+    An attachment that is newer than its cluster's snapshots waits for the next one.
+    """
+    newest = {snapshot.cluster_id: snapshot.began for snapshot in listed if ATTACHMENT not in snapshot.tags}
+    attachments = (snapshot for snapshot in listed if ATTACHMENT in snapshot.tags)
+    ids = removable & {*unwanted, *(file.id for file in attachments if file.began < newest.get(file.cluster_id, 0))}
+    while needed := ids & {id_ for kept in listed if kept.id not in ids for id_ in kept.tags.get(NEEDS, "").split("+")}:
+        ids -= needed
+    return {*ids}
 
 
 def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float]) -> list[Snapshot]:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from haop.backup.files.protocol import CACHE, Inspect, Snapshot, SnapshotsLost
+from haop.backup.files.protocol import ATTACHMENT, CACHE, Inspect, Opening, Snapshot, SnapshotsLost
 from haop.backup.files.worker import damage
 from haop.backup.files.worker.restic import NO_KEY, NO_REPOSITORY, Restic
 from haop.system import state_file
@@ -42,14 +42,21 @@ class Repositories:
         found = self.newest.snapshots()
         for restic in filter(opens, self._earlier):
             found += restic.snapshots()
-        return sorted(found, key=lambda each: each.began)
+        return sorted((each for each in found if ATTACHMENT not in each.tags), key=lambda each: each.began)
 
     def holding(self, snapshot: str) -> Restic:
         """Return the repository that has the snapshot with this ID; else the newest."""
         earlier = (each for each in self._earlier if snapshot in each.backend.lister.below("snapshots").names())
         return next(earlier, self.newest)
 
-    def for_snapshot(self, job: Inspect) -> Restic:
+    def open_for_writing(self, opening: Opening, needed: Collection[str] = ()) -> Restic:
+        """Return the repository for a snapshot that needs these others. Raises as `for_snapshot` does."""
+        self.newest.backend.keep_private(is_behind_closed_folder=opening.is_behind_closed_folder)
+        if opening.takes_over:
+            self.newest.remove_all_locks()
+        return self.for_snapshot(opening.inspection, needed) if opening.inspection else self.newest
+
+    def for_snapshot(self, job: Inspect, needed: Collection[str] = ()) -> Restic:
         """Return the repository for a snapshot: the newest, or a new one if that has lost objects.
 
         Raises:
@@ -64,6 +71,8 @@ class Repositories:
             raise SnapshotsLost(loss)
         if not loss and known and f"snapshots/{job.previous}" in known.keys() - objects.keys():
             raise SnapshotsLost("the newest snapshot was gone")
+        if any(f"snapshots/{snapshot}" not in objects for snapshot in needed):
+            raise SnapshotsLost("the snapshot of an image or a dump was gone")
         if loss and objects:
             self._numbers.append(self._numbers[-1] + 1)
         return self.newest

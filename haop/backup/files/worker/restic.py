@@ -70,6 +70,14 @@ class Restic:
             raise self.failure(output.reason)
         return output
 
+    def back_up(self, *arguments: str) -> Output:
+        """Store a snapshot, which may lack files that cannot be read. The first one creates the repository."""
+        output = self.run("backup", *arguments, accepted=[UNREAD_FILES, NO_REPOSITORY], fills=self.backend.folder)
+        if output.code == NO_REPOSITORY:
+            self.run("init")
+            output = self.run("backup", *arguments, accepted=[UNREAD_FILES], fills=self.backend.folder)
+        return output
+
     def failure(self, reason: str) -> HaopError:
         """Return the error for a reason that restic has given. Backblaze enforces its caps by denying access."""
         if "cap exceeded" in reason:

@@ -93,6 +93,7 @@ class _MountRestore:
                 includes = (f"--include={pattern}{suffix}" for suffix in self._journals)
                 self._download(job.snapshot, str(self._path), "files", *includes)
             self._install_sqlite_copies(pattern)
+            self._install_dumps()
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
         for number, refill in enumerate(refills):
             try:
@@ -182,10 +183,11 @@ class _MountRestore:
     def _install_sqlite_copies(self, pattern: str) -> None:
         """Put the consistent copy in place of each SQLite file that was in use; any other keeps its exact bytes."""
         paths = [each for each in self._job.manifest.sqlite_files if PurePosixPath(each).is_relative_to(self._wanted)]
-        if paths:
-            self._download(self._job.snapshot, sqlite_copy_path(str(self._path)), "sqlite", f"--include={pattern}")
-        for path in paths:
-            plain, copy = self._staged("files", path), self._staged("sqlite", path)
+        holders = {path: self._job.manifest.earlier_copies.get(path, self._job.snapshot) for path in paths}
+        for snapshot in {*holders.values()}:
+            self._download(snapshot, sqlite_copy_path(str(self._path)), f"sqlite-{snapshot}", f"--include={pattern}")
+        for path, snapshot in holders.items():
+            plain, copy = self._staged("files", path), self._staged(f"sqlite-{snapshot}", path)
             journals = [each for suffix in SQLITE_JOURNALS if (each := Path(f"{plain}{suffix}")).is_file()]
             if plain.resolve() != plain or not plain.is_file() or not copy.is_file():
                 continue
@@ -194,6 +196,20 @@ class _MountRestore:
                 copy.replace(plain)
                 for journal in journals:
                     journal.unlink()
+
+    def _install_dumps(self) -> None:
+        """Stage the files of each server that has loaded its dump. Redis takes its RDB file as its append-only file."""
+        for service, dump in self._job.manifest.dumps.items():
+            if not PurePosixPath(dump.folder).is_relative_to(self._path):
+                continue
+            top, folder = self._staged("files", dump.top), self._staged("files", dump.folder)
+            if not folder.is_dir() or folder.resolve() != folder:
+                continue
+            if dump.rdb_file and (top / dump.rdb_file).is_file():
+                _copy(str(top / dump.rdb_file), top / dump.live[0])
+            elif service in self._job.loaded:
+                inner = PurePosixPath(dump.folder).relative_to(PurePosixPath(dump.top, dump.subpath))
+                _copy(f"{self._job.loaded[service]}/{inner}/.", folder)
 
     def _add_uploads(self, paths: Sequence[str]) -> None:
         if not (paths and self._job.following):
@@ -227,6 +243,12 @@ class _MountRestore:
             is_compose_folder = job.manifest.mount_of(self._placement.path).name == COMPOSE_FOLDER
             os.chown(target, job.user if is_compose_folder and job.user else status.st_uid, status.st_gid)
             shutil.copystat(top, target)
+
+
+def _copy(source: str, target: Path) -> None:
+    programs.run(
+        ("cp", "--archive", "--no-preserve=xattr", "--no-target-directory", "--", source, str(target)), timeout=None
+    )
 
 
 def _has_same_pages(first: Path, second: Path) -> bool:

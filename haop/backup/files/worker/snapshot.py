@@ -12,13 +12,15 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from haop.application.docker_record import DockerRecord
+from haop.application.mount_names import is_anonymous
 from haop.backup.files import emptied
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
-from haop.backup.files.protocol import REPLACES, STAGING, StructureCheck, Take, Taken
-from haop.backup.files.worker import inventory, maintenance, sqlite_copy
+from haop.backup.files.protocol import NEEDS, PREVIOUS, REPLACES, STAGING, ReadManifest, StructureCheck, Take, Taken
+from haop.backup.files.worker import inventory, listing, maintenance, sqlite_copy
 from haop.backup.files.worker.repositories import Repositories, remember_objects
-from haop.backup.files.worker.restic import NO_REPOSITORY, UNREAD_FILES, Restic, literal
+from haop.backup.files.worker.restic import Restic, literal
 from haop.errors import HaopError
 
 _MOST_PROBLEMS, _MOST_UNREAD_FILES = 3, 100  # in the status, and in the manifest
@@ -27,16 +29,14 @@ _MOST_ATTEMPTS = 3
 
 def take(repositories: Repositories, job: Take) -> Taken:
     """Copy the SQLite files, write the manifest, and let restic store both with the mounts."""
-    repositories.newest.backend.keep_private(is_behind_closed_folder=job.is_behind_closed_folder)
-    if job.takes_over:
-        repositories.newest.remove_all_locks()
-    restic = repositories.for_snapshot(job.inspection) if job.inspection else repositories.newest
+    restic = repositories.open_for_writing(job.opening, job.manifest.needed_snapshots)
     tops = [each.path for each in outermost(job.manifest.mounts)]
     skipped = {*job.skipped, *(f"{each}/{STAGING}" for each in tops)}
     patterns = (f"{glob.escape(top)}/{pattern}" for top, pattern in job.excluded)
     excluded = {path.rstrip("/") for each in patterns for path in glob.iglob(each, recursive=True, include_hidden=True)}  # noqa: PTH207 - it returns text
     found = inventory.examine(tops, skipped | excluded, {*job.known_sqlite_files}, job.examined_at)
-    copied, problems = _copy_sqlite_files(found.sqlite_files, job, restic)
+    reused = {path: copy for path, copy in job.manifest.earlier_copies.items() if path in found.sqlite_files}
+    copied, problems = _copy_sqlite_files([path for path in found.sqlite_files if path not in reused], job, restic)
     links = (each.name for each in job.manifest.mounts if os.path.realpath(each.path) != each.path)
     problems = [*job.manifest.problems, *(f"{name} has become a symbolic link" for name in links), *problems]
     contents = [*_contents(job, found, skipped | excluded)]
@@ -50,13 +50,19 @@ def take(repositories: Repositories, job: Take) -> Taken:
         full_at={each.name: each.at for each in sorted(lacking, key=lambda each: each.files) if each.at},
         file_counts={each.name: each.files for each in contents if each.files},
         path_checksums={each.name: each.checksums for each in contents if each.checksums},
-        sqlite_files=tuple(copied),
+        sqlite_files=(*copied, *reused),
+        earlier_copies=reused,
+        docker=_with_removed_services(repositories, job),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
     options = (
-        *(f"--tag={key}={value}" for key, value in job.tags.items()),
+        *(
+            f"--tag={key}={value}"
+            for key, value in {**job.tags, NEEDS: "+".join(manifest.needed_snapshots)}.items()
+            if value
+        ),
         *(f"--exclude={literal(each)}" for each in (*skipped, *found.devices)),
-        *(f"--exclude={literal(top)}/{pattern}" for top, pattern in job.excluded),
+        *(f"--exclude={literal(top)}/{pattern}" for top, pattern in (*job.excluded, *manifest.live_files)),
     )
     summary, unread = _store(restic, manifest, options, rereads=job.rereads)
     check = maintenance.check_structure(restic) if job.checks or repositories.is_suspect else StructureCheck()
@@ -66,6 +72,10 @@ def take(repositories: Repositories, job: Take) -> Taken:
         files=summary["total_files_processed"] - len(copied) - 1,
         bytes=summary["total_bytes_processed"] - sum(Path(sqlite_copy_path(each)).stat().st_size for each in copied),
         sqlite_files=tuple(found.sqlite_files),
+        waiting_sqlite_files=(
+            *(path for path in copied if not sqlite_copy.uses_wal(Path(sqlite_copy_path(path)))),
+            *reused,
+        ),
         problems=tuple(each.encode(errors="replace").decode() for each in (*problems, *unread)[:_MOST_PROBLEMS]),
         contents=tuple(each for each in contents if each.files),
         emptied=tuple(lost),
@@ -74,6 +84,15 @@ def take(repositories: Repositories, job: Take) -> Taken:
         began=datetime.fromisoformat(summary["backup_start"]).timestamp() if "backup_start" in summary else 0,
         check=check,
     )
+
+
+def _with_removed_services(repositories: Repositories, job: Take) -> DockerRecord:
+    """Keep the values from the shell and the networks' settings in the snapshots after `docker compose down`."""
+    if job.removed_services and (previous := job.tags.get(PREVIOUS)):
+        with suppress(HaopError):  # The files matter more, and a check reports the damage.
+            earlier = listing.read_manifest(repositories, ReadManifest(previous))
+            return job.manifest.docker.with_removed(earlier.docker, job.removed_services)
+    return job.manifest.docker
 
 
 def _store(
@@ -89,11 +108,7 @@ def _store(
         document = asdict(replace(manifest, problems=(*manifest.problems, *recorded)))
         Path(MANIFEST).write_text(json.dumps(document, indent=2), encoding="utf-8")
         own = [f"--tag={REPLACES}={attempts[-1]}"] if attempts else ["--force"] * rereads
-        arguments = ("backup", ROOT, "--no-scan", *own, *options)
-        output = restic.run(*arguments, accepted=[UNREAD_FILES, NO_REPOSITORY], fills=restic.backend.folder)
-        if output.code == NO_REPOSITORY:
-            restic.run("init")
-            output = restic.run(*arguments, accepted=[UNREAD_FILES], fills=restic.backend.folder)
+        output = restic.back_up(ROOT, "--no-scan", *own, *options)
         (summary,) = output.of_type("summary")
         unread = _unread_files(output.errors)
         if unread == recorded or len(attempts) + 1 == _MOST_ATTEMPTS:
@@ -114,6 +129,8 @@ def _unread_files(errors: Sequence[str]) -> list[str]:
 
 def _contents(job: Take, found: inventory.Inventory, skipped: Collection[str]) -> Iterator[Contents]:
     for mount in job.manifest.mounts:
+        if is_anonymous(mount.location) and not mount.is_data:
+            continue  # `docker compose down` empties such a cache, and its owner expects that.
         files = 1 if Path(mount.path).is_file() else found.count(mount.path)
         few = (
             inventory.examine([mount.path], skipped, (), math.inf).first_files if 0 < files < emptied.MANY_FILES else []

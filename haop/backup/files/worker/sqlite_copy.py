@@ -39,6 +39,12 @@ def copy(database: Path, target: Path) -> str | None:
     return None
 
 
+def uses_wal(database: Path) -> bool:
+    """Return whether a database, or its copy, has `journal_mode = WAL`. Then no writer waits for a copy."""
+    with database.open("rb") as file:
+        return file.read(20)[18:] == b"\2\2"
+
+
 def _copy_as_owner(database: Path, status: os.stat_result, target: Path, result: Connection) -> None:
     """Run the backup as the file's owner, who sees only the file's folder: the folders above it may be closed."""
     signal.setitimer(signal.ITIMER_REAL, max(scaled(_LIMIT_SECONDS), 10))
@@ -62,16 +68,14 @@ def _copy_as_owner(database: Path, status: os.stat_result, target: Path, result:
 
 def _attempt(path: Path, uri: str, copied: sqlite3.Connection) -> bool:
     """Copy the database; return False if the application has opened or closed it meanwhile."""
-    with path.open("rb") as file:
-        uses_wal = file.read(20)[18:] == b"\2\2"
-    before = _state(path)
+    has_wal, before = uses_wal(path), _state(path)
     # Nobody has such a database open, and a reader would have to create the WAL.
-    is_closed = uses_wal and not Path(f"{path}-wal").exists()
+    is_closed = has_wal and not Path(f"{path}-wal").exists()
     try:
         with closing(
             sqlite3.connect(f"{uri}?mode=ro&immutable={int(is_closed)}", timeout=_BUSY_SECONDS, uri=True)
         ) as source:
-            source.backup(copied, pages=-1 if uses_wal else _PAGES_FOR_A_LOCK, sleep=0.05)
+            source.backup(copied, pages=-1 if has_wal else _PAGES_FOR_A_LOCK, sleep=0.05)
     except sqlite3.Error:
         if _state(path) == before:
             raise

@@ -16,7 +16,6 @@ from haop.core.state.records.pairing import PAIRING, Stage
 from haop.errors import HaopError
 from haop.model.application_report import ServicesReport
 from haop.steps.file_sync import synced_mounts
-from haop.steps.follow import image_transfer
 from haop.steps.follow.application import image_link, running_services
 from haop.steps.follow.application.service_images import ServiceImages, SourceImage
 from haop.steps.follow.records import FETCHED_IMAGES, IMAGE_SOCKET, FetchedImage
@@ -79,9 +78,9 @@ def _provide(project: Project, docker: Docker, wanted: SourceImage) -> None:
     if "@" in wanted.name:  # Only a pull gives an image its digest.
         image_archives.pull(docker, wanted.name, wanted.image.platform)
         return
-    if not (local := image_transfer.find_local(docker, wanted.image)):
+    if not (local := images.find_local(docker, wanted.image)):
         image_link.fetch(project, wanted.image.id, lambda _progress: None)
-        if not (local := image_transfer.find_local(docker, wanted.image)):
+        if not (local := images.find_local(docker, wanted.image)):
             raise HaopError("it has not arrived")
         fetched = FetchedImage(wanted.name, docker.image_id(local) or local)
         FETCHED_IMAGES.update(project, lambda before: [*(before or ()), fetched])

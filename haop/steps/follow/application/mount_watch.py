@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from haop.application import data_mounts
 from haop.application.declared import ComposeLocation
+from haop.application.mount_names import is_anonymous
 from haop.application.override_record import override_of
 from haop.backup.files import deployed
 from haop.clients.docker import file_workers, other_project
@@ -65,7 +66,7 @@ def _watch_containers(project: Project, docker: Containers, request: Request, ex
     origins = {mount.get("Name") or mount["Source"] for mount in listed}
     # A path within a synced folder stays among them, because it may be a link that leads out of that folder.
     origins -= {*request.record.added, *(mount.location for mount in request.record.places)}
-    origins = {origin for origin in origins if not data_mounts.is_anonymous(origin)}
+    origins = {origin for origin in origins if not is_anonymous(origin)}
     if origins and (request, origins) != examined:
         observed = deployed.observe(docker, running, ())
         # A cluster that is younger than the record's limits has volumes that they do not name.

@@ -9,6 +9,7 @@ from typing import Any
 
 from haop.application import data_mounts, images, stopping
 from haop.application.declared import PROJECT, ComposeLocation
+from haop.application.mount_names import is_anonymous
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.application.synced_mounts import SyncedMounts
@@ -123,4 +124,4 @@ def _unsynced_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iter
         location = mount.get("Name") or mount["Source"]
         is_synced = synced.includes(location) or location in synced.added
         if mount["Type"] in {"bind", "volume"} and mount["RW"] and not is_synced:
-            yield mount["Destination"], "" if data_mounts.is_anonymous(location) else location
+            yield mount["Destination"], "" if is_anonymous(location) else location

@@ -1,0 +1,58 @@
+"""Looks whether a file of the mounts has changed since a snapshot, without Python, restic or a request to the store."""
+
+import glob
+from collections.abc import Iterator
+from contextlib import closing, suppress
+
+from haop.backup.files.jobs import FileRepository
+from haop.backup.files.manifest import Manifest, outermost
+from haop.backup.files.protocol import STAGING, Take, Taken
+from haop.backup.files.records import Watch
+from haop.clients.docker import file_workers, temporary, volumes
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
+from haop.errors import HaopError
+
+_SECONDS = 600
+
+
+def watch_after(job: Take, taken: Taken) -> Watch:
+    """Return where to look after a snapshot. A database whose copy is renewed only hourly changes in vain."""
+    manifest = job.manifest
+    hourly = (f"{_literal(path)}*" for path in taken.waiting_sqlite_files)
+    shared_memory = (f"{_literal(path)}-shm" for path in taken.sqlite_files)  # A reader changes that file too.
+    return Watch(
+        mounts={mount.location: mount.path for mount in outermost(manifest.mounts)},
+        ignored=(*map(_literal, job.skipped), *_patterns(job, manifest), *hourly, *shared_memory),
+    )
+
+
+def are_there(repository: FileRepository, watch: Watch, since: float) -> bool:
+    """Return whether a file was written after a time. A look that fails counts too: a snapshot then says why."""
+    ignored = [word for pattern in watch.ignored for word in ("-path", pattern, "-prune", "-o")]
+    changed = ("(", "-type", "f", "-o", "-type", "l", ")", "-newerct", f"@{since:.3f}", "-printf", "changed", "-quit")
+    docker = Containers(repository.cluster, repository.cluster_id)
+    with closing(docker.client), suppress(HaopError):
+        # Docker would create a missing volume.
+        if not all(source.startswith("/") or volumes.exists(docker.client, source) for source in watch.mounts):
+            return True
+        worker = file_workers.Worker(
+            name=f"{repository.cluster}-file-look",
+            image=repository.image(docker),
+            argv=("find", *watch.mounts.values(), "-ignore_readdir_race", *ignored, *changed),
+            capabilities=("DAC_OVERRIDE",),
+            network="none",
+            read_only=watch.mounts,
+        )
+        with temporary.named(docker.client, worker.name), translate_errors("look for changed files"):
+            return "changed" in temporary.run(docker.client, file_workers.new_container(docker, worker), _SECONDS)[1]
+    return True
+
+
+def _patterns(job: Take, manifest: Manifest) -> Iterator[str]:
+    yield from (f"{_literal(top)}/{pattern}" for top, pattern in (*job.excluded, *manifest.live_files))
+    yield from (f"{_literal(mount.path)}/{STAGING}" for mount in outermost(manifest.mounts))
+
+
+def _literal(path: str) -> str:
+    return glob.escape(path).replace("\\", "\\\\")

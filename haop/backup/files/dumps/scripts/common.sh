@@ -1,0 +1,23 @@
+# shellcheck shell=sh
+# This precedes the script of each kind of server, which runs in the server's own container with one of these commands:
+#   ready   succeeds once the server takes logins, and is not the temporary one of an image's first start
+#   files   prints the live files that a dump replaces, and nothing if the server needs no dump
+#   dump    writes the dump to the standard output
+#   load    reads a dump from the standard input, into a new server
+set -eu
+
+fail() {
+    echo "$1" >&2
+    exit 1
+}
+
+# Prints the first of these variables that is set. Images have three spellings for one that names a file.
+secret() {
+    for name; do
+        if printenv "$name"; then return; fi
+        if file=$(printenv "${name}_FILE" || printenv "${name}__FILE" || printenv "FILE__$name"); then
+            cat "$file"
+            return
+        fi
+    done
+}
