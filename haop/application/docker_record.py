@@ -1,5 +1,6 @@
 """A stack's containers, networks and volumes as Docker shows them, and the requests that create them again. Pure."""
 
+import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -11,12 +12,13 @@ from haop.application.mount_names import is_anonymous
 type Details = Mapping[str, Any]  # of `docker inspect`
 
 _COMPOSE = "com.docker.compose"
-# These are the only fields that differ between a container or network and its copy: Docker assigns them at each start.
+# Docker assigns these fields itself, so a copy has other values. The same holds for a host name that is a short ID.
 _ASSIGNED_TO_ENDPOINT = {
     *("NetworkID", "EndpointID", "DNSNames", "MacAddress", "Gateway", "IPAddress", "IPPrefixLen"),
     *("IPv6Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen"),
 }
 _ASSIGNED = {"Id", "Created", "CreatedAt", "Containers", "Peers", "Services", "Status", "Mountpoint", "UsageData"}
+_SETS = {"Env", "Labels", "ExposedPorts", "Volumes", "Tmpfs"}  # An entry of these counts also without a value.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,15 +30,18 @@ class DockerRecord:
     networks: Mapping[str, Details] = field(default_factory=dict)
     volumes: Mapping[str, Details] = field(default_factory=dict, repr=False)  # A share's options may have a password.
 
+    @property
+    def all_containers(self) -> tuple[Details, ...]:
+        """The removed containers, and then the present ones."""
+        return (*self.removed, *self.containers)
+
     def of_service(self, service: str) -> Details | None:
         """Return the newest container of a service."""
         return next((details for details in reversed(self.containers) if service_of(details) == service), None)
 
     def with_removed(self, earlier: DockerRecord, services: Sequence[str]) -> DockerRecord:
         """Add what an earlier record has of services without a container, as after `docker compose down`."""
-        removed = tuple(
-            details for details in (*earlier.removed, *earlier.containers) if service_of(details) in services
-        )
+        removed = tuple(details for details in earlier.all_containers if service_of(details) in services)
         used = {name for details in removed for name in (*details["Networks"], *volume_names(details))}
         return DockerRecord(
             containers=self.containers,
@@ -86,6 +91,12 @@ def container_request(container: Details, record: DockerRecord) -> dict[str, Any
     return {"Name": container["Name"].lstrip("/"), "Config": config, "HostConfig": host, "Networks": networks}
 
 
+def digest(record: DockerRecord) -> str:
+    """Return a digest of all that creates the containers again."""
+    requests = [container_request(details, record) for details in record.containers]
+    return hashlib.sha256(json.dumps(requests, sort_keys=True).encode()).hexdigest()
+
+
 def settings_of(network_or_volume: Details) -> dict[str, Any]:
     """Return all that creates a network or a volume again."""
     return {key: value for key, value in network_or_volume.items() if key not in _ASSIGNED}
@@ -116,7 +127,12 @@ def _differing(first: Mapping[str, Any], second: Mapping[str, Any], prefix: str 
         one, other = first.get(key), second.get(key)
         if key == "Env":
             one, other = (dict(entry.partition("=")[::2] for entry in entries or ()) for entries in (one, other))
-        if isinstance(one, dict) and isinstance(other, dict):
+        if key in _SETS:
+            names = sorted(
+                name for name in {**(one or {}), **(other or {})} if (one or {}).get(name) != (other or {}).get(name)
+            )
+            yield from (f"{prefix}{key}.{name}" for name in names)
+        elif isinstance(one, dict) and isinstance(other, dict):
             yield from _differing(one, other, f"{prefix}{key}.")
         elif (one or None) != (other or None):
             yield prefix + key

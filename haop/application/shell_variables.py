@@ -41,6 +41,7 @@ type KeyPath = tuple[str | int, ...]
 @dataclass(frozen=True, slots=True)
 class ShellVariables:
     values: Mapping[str, str] = field(repr=False)  # They differ from those of `.env`, or that file lacks them.
+    overriding: tuple[str, ...]  # `.env` has other values of these.
     unknown: tuple[str, ...]  # The files need these, and neither `.env` nor a container shows them.
 
 
@@ -50,6 +51,7 @@ class _Use:
 
     template: str
     outcomes: Sequence[str] | None  # None: a container does not show it. Empty: it is not in use.
+    is_command: bool = False  # Compose splits it into words, so a blank value leaves no trace.
 
 
 def of_project(project: ComposeProject, record: DockerRecord) -> ShellVariables:
@@ -87,7 +89,11 @@ def find(compose_texts: Iterable[str], env_texts: Iterable[str], record: DockerR
         else:
             unknown |= _needed(use)
     changed = {name: value for name, value in values.items() if defined.get(name) != value}
-    return ShellVariables(changed, tuple(sorted(unknown - defined.keys() - values.keys() - _OF_MACHINE)))
+    return ShellVariables(
+        changed,
+        tuple(name for name in changed if name in defined),
+        tuple(sorted(unknown - defined.keys() - values.keys() - _OF_MACHINE)),
+    )
 
 
 def assignments(values: Mapping[str, str]) -> str:
@@ -138,7 +144,9 @@ def _rendered(template: str, variables: Mapping[str, str]) -> str:
 
 def _fits(use: _Use, variables: Mapping[str, str]) -> bool:
     is_refused = _needed(_Use(use.template, [])) - variables.keys()
-    return not is_refused and _rendered(use.template, variables) in (use.outcomes or ())
+    text = _rendered(use.template, variables)
+    is_same_command = use.is_command and any(text.split() == outcome.split() for outcome in use.outcomes or ())
+    return not is_refused and (is_same_command or text in (use.outcomes or ()))
 
 
 def _solve(use: _Use, known: Mapping[str, str], free: set[str]) -> dict[str, str] | None:
@@ -170,7 +178,7 @@ def _uses(compose_texts: Iterable[str], record: DockerRecord) -> Iterator[_Use]:
                     ((*path[:3], number, *path[3:]) if path[2:3] in {("ports",), ("volumes",)} else path): leaf
                     for path, leaf in _leaves(document, ())
                 }
-    containers = {service_of(details): details for details in (*record.removed, *record.containers)}
+    containers = {service_of(details): details for details in record.all_containers}
     for path, template in leaves.items():
         if not _names(template):
             continue
@@ -223,7 +231,7 @@ def _of_container(template: str, key: KeyPath, siblings: Mapping[str | int, str]
         case (str(name),) if name in _COMMANDS:
             with suppress(ValueError):
                 template = " ".join(shlex.split(template))
-            yield _Use(template, [" ".join(config[_COMMANDS[name]] or ())])
+            yield _Use(template, [" ".join(config[_COMMANDS[name]] or ())], is_command=True)
         case (str(name), int(index)) if name in _COMMANDS:
             yield _Use(template, (config[_COMMANDS[name]] or [])[index : index + 1])
         case ("healthcheck", "test", *index):

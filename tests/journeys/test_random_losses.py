@@ -13,7 +13,7 @@ from tests.releases.versions import CURRENT, released
 
 # It loses the machine only at its end: each loss costs a host and a restore.
 IN_MATRIX = (
-    "305:step=protect,store=s3,postgres=18,data=shared-folder,drill=off,"
+    "305:step=protect,store=s3,postgres=18,data=shared-folder,drill=off,image=stored,"
     "killed-upload,new-folder+snapshot,removed-restic-data,backup"
 )
 CHOSEN = os.environ.get("HAOP_LOSSES", "6-17")

@@ -20,6 +20,7 @@ COMPOSE, LOCAL, HOSTS = "compose", "local", "hosts"
 MOVED = "moved to hosts"
 KEYS = [
     ("backup.accept_same_disk", True, MOVE),
+    ("backup.before_snapshot.mongo", "mongodump --archive=/data/db/dump", MOVE),
     ("backup.enabled", True, MOVE),
     ("backup.full_every", "2d", MOVE),
     ("backup.host", "b", NEITHER, HOSTS),

@@ -8,8 +8,10 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
+from haop.application import docker_record
+from haop.application.docker_record import DockerRecord
 from haop.backup.config import Offsite
-from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
+from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.records import Status
 from haop.backup.files.worker.restic import Output
 from haop.backup.records import OffsiteDrill
@@ -117,17 +119,16 @@ def test_copy_needs_only_the_tables_that_production_had_throughout():
 
 
 @pytest.mark.parametrize(
-    ("image", "configuration", "text", "expected"),
+    ("text", "expected"),
     [
-        ("sha256:1", "a", "services: {app: {image: docker.io/library/shop:1}}", None),
-        ("sha256:1", "a", "services: {app: {image: 'shop:${TAG}'}}", None),
-        ("sha256:2", "a", "", "app runs another image"),
-        ("sha256:1", "b", "", "app runs with other Compose files"),
-        ("sha256:1", "a", "services: {app: {image: 'shop:2'}}", "give app the image shop:2, and it runs shop:1"),
-        ("sha256:1", "a", None, "lacks the Compose files /srv/current/compose.yaml"),
+        ("services: {app: {image: docker.io/library/shop:1}}", None),
+        ("services: {app: {image: 'shop:${TAG}'}}", None),
+        ("services: {app: {image: 'shop:1', mem_limit: '${LIMIT}'}}", "need LIMIT, which no file and no container has"),
+        ("services: {app: {image: 'shop:2'}}", "give app the image shop:2, and it runs shop:1"),
+        (None, "lacks the Compose files /srv/current/compose.yaml"),
     ],
 )
-def test_snapshot_must_have_the_compose_files_and_images_that_run(image, configuration, text, expected):
+def test_snapshot_must_have_the_compose_files_and_images_that_run(text, expected):
     manifest = Manifest(
         project={"folder": "/srv/current"},
         project_name="shop",
@@ -136,17 +137,61 @@ def test_snapshot_must_have_the_compose_files_and_images_that_run(image, configu
         group=0,
         mounts=(Mount(name=".", source=".", location="/srv/release"),),
         images={"app": Image(name="shop:1", id="sha256:1", fingerprint="", published=())},
-        configurations={"app": "a"},
+        docker=record(),
     )
     labels = {
         "com.docker.compose.service": "app",
         "com.docker.compose.project.config_files": "/srv/current/compose.yaml",
-        CONFIGURATION: configuration,
     }
     texts = {} if text is None else {"/files/host/srv/release/compose.yaml": text}
-    running = [{"Labels": labels, "ImageID": image, "Created": 0}]
-    found = [*files.other_deployment(running, manifest, files.compose_paths(running, manifest), texts)]
+    running = [{"Labels": labels, "Created": 0}]
+    paths = {name: path for name, path in files.compose_paths(running, manifest).items() if not name.endswith(".env")}
+    found = [*files.other_files(running, manifest, paths, texts)]
     assert [expected in each for each in found] == ([True] if expected else [])
+
+
+def record(number=1, image="sha256:1", subnet="10.0.0.0/24", config=(), host=()):
+    """Return Docker's record of a container and its network. Another number stands for a new run on a new machine."""
+    labels = {"com.docker.compose.service": "app", "com.docker.compose.oneoff": "False"}
+    id_ = str(number) * 64
+    container = {
+        "Id": id_,
+        "Name": "/shop-app-1",
+        "Image": image,
+        "Config": {"Hostname": id_[:12], "Image": "shop:1", "Env": ["KEY=hush"], "Labels": labels, **dict(config)},
+        "HostConfig": {"NetworkMode": "lan", "RestartPolicy": {"Name": "no"}, **dict(host)},
+        "Mounts": [],
+        "Networks": {"lan": {"Aliases": ["app", id_[:12]], "IPAddress": f"10.0.0.{number}", "NetworkID": id_}},
+    }
+    container["Config"] = {"Domainname": "", "User": "", "WorkingDir": "", **container["Config"]}
+    network = {"Id": f"{number}" * 63 + "f", "Name": "lan", "IPAM": {"Config": [{"Subnet": subnet}]}}
+    return DockerRecord(containers=(container,), networks={"lan": network})
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, None),
+        ({"host": {"Dns": []}}, None),
+        ({"image": "sha256:2"}, "app runs another image"),
+        ({"config": {"Env": ["KEY=other hush", "BLANK="]}}, "app with another Config.Env.BLANK, Config.Env.KEY"),
+        ({"config": {"ExposedPorts": {"80/tcp": {}}}}, "app with another Config.ExposedPorts.80/tcp"),
+        ({"host": {"FieldOfALaterDocker": 1}}, "app with another HostConfig.FieldOfALaterDocker"),
+        ({"subnet": "10.0.1.0/24"}, "the network lan with another IPAM.Config"),
+    ],
+)
+def test_every_field_is_compared_but_those_that_docker_assigns(changes, expected):
+    found = [*docker_record.differences(record(), record(2, **changes))]
+    assert [expected in problem and "hush" not in problem for problem in found] == ([True] if expected else [])
+
+
+@pytest.mark.parametrize(
+    ("present", "exclude", "is_missing"), [(["stored"], [], False), ([], [], True), ([], ["image of app"], False)]
+)
+def test_running_image_must_be_in_the_store_or_excluded(present, exclude, is_missing):
+    manifest = Manifest(project={}, project_name="", user=0, group=0, mounts=(), stored_images={"sha256:1": "stored"})
+    running = [{"Labels": {"com.docker.compose.service": "app"}, "ImageID": "sha256:1"}]
+    assert bool([*files.missing_images(running, manifest, present, exclude)]) == is_missing
 
 
 def test_comparison_tells_missing_and_different_files_from_later_ones(tmp_path):

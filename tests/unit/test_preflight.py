@@ -9,7 +9,7 @@ import pytest
 
 from haop.backup.files import choice
 from haop.backup.files.emptied import Contents
-from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
+from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import Snapshot
 from haop.backup.files.records import Status
 from haop.backup.files.restore import Place
@@ -17,10 +17,8 @@ from haop.backup.index_repair import IndexRepair
 from haop.clients.docker.other_project import Container
 from haop.core.cluster import hazards
 from haop.errors import HaopError, Refused
-from haop.model.application_report import Image
 from haop.restore import application, install
 from haop.restore.checks import indexes, room, snapshot
-from haop.restore.drill.files import changed_since
 from haop.restore.file import PathRestore
 from haop.restore.outcome import Check, Kind, Remark, Verdict
 from haop.restore.preflight import REQUIRED, Preflight
@@ -168,17 +166,6 @@ def test_last_full_snapshot_is_the_recorded_one_or_else_the_one_before_the_large
     assert snapshot.last_full(chosen, replace(MANIFEST, full_at={"media": 2}), problem) == 2
     assert snapshot.last_full(chosen, MANIFEST, "media has become a symbolic link") is None
     assert choice.at_time(snapshots, 1.7).fuller is None
-
-
-@pytest.mark.parametrize(
-    ("service", "image", "keys", "is_deployed"),
-    [("app", "1", "a", False), ("app", "2", "a", True), ("app", "1", "b", True), ("worker", "1", "a", True)],
-)
-def test_container_that_was_only_created_again_is_no_deployment(service, image, keys, is_deployed):
-    images = {"app": Image(name="shop", id="1", fingerprint="", published=())}
-    container = {"ImageID": image, "Labels": {"com.docker.compose.service": service, CONFIGURATION: keys}}
-    earlier = replace(MANIFEST, images=images, configurations={"app": "a"})
-    assert changed_since(earlier, [container]) == [container] * is_deployed
 
 
 def remarks_on_uploads(monkeypatch, kind, *, created=None, last_commit=900):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
 
 from haop.backup.files.jobs import FileRepository
-from haop.backup.files.protocol import Attach, Fetch, Opening
+from haop.backup.files.protocol import Attach, Opening
 from haop.model.text import size
 
 
@@ -27,7 +27,7 @@ class Attachments:
 
 def fetch(repository: FileRepository, snapshot: str, report: Callable[[str], None]) -> Generator[bytes]:
     """Yield the content of an attachment. Raises `HaopError` if that has ended early."""
-    yield from _Counted("", repository.receive(Fetch(snapshot), report), report)
+    yield from _Counted("", repository.receive(snapshot, report), report)
 
 
 @dataclass(slots=True)

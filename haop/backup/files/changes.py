@@ -4,6 +4,8 @@ import glob
 from collections.abc import Iterator
 from contextlib import closing, suppress
 
+from haop.application import docker_record
+from haop.application.stack import Stack
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest, outermost
 from haop.backup.files.protocol import STAGING, Take, Taken
@@ -16,23 +18,43 @@ from haop.errors import HaopError
 _SECONDS = 600
 
 
-def watch_after(job: Take, taken: Taken) -> Watch:
+def watch_after(job: Take, taken: Taken, since: float) -> Watch:
     """Return where to look after a snapshot. A database whose copy is renewed only hourly changes in vain."""
     manifest = job.manifest
     hourly = (f"{_literal(path)}*" for path in taken.waiting_sqlite_files)
     shared_memory = (f"{_literal(path)}-shm" for path in taken.sqlite_files)  # A reader changes that file too.
     return Watch(
         mounts={mount.location: mount.path for mount in outermost(manifest.mounts)},
+        containers=docker_record.digest(manifest.docker),
+        since=since,
         ignored=(*map(_literal, job.skipped), *_patterns(job, manifest), *hourly, *shared_memory),
     )
 
 
-def are_there(repository: FileRepository, watch: Watch, since: float) -> bool:
-    """Return whether a file was written after a time. A look that fails counts too: a snapshot then says why."""
+def are_there(stack: Stack, repository: FileRepository, watch: Watch) -> bool:
+    """Return whether a file was written since the snapshot, or a container was changed, as by `docker update`.
+
+    A look that fails counts too, because a snapshot then says why.
+    """
     ignored = [word for pattern in watch.ignored for word in ("-path", pattern, "-prune", "-o")]
-    changed = ("(", "-type", "f", "-o", "-type", "l", ")", "-newerct", f"@{since:.3f}", "-printf", "changed", "-quit")
+    changed = (
+        "(",
+        "-type",
+        "f",
+        "-o",
+        "-type",
+        "l",
+        ")",
+        "-newerct",
+        f"@{watch.since:.3f}",
+        "-printf",
+        "changed",
+        "-quit",
+    )
     docker = Containers(repository.cluster, repository.cluster_id)
     with closing(docker.client), suppress(HaopError):
+        if docker_record.digest(stack.observe().record(docker)) != watch.containers:
+            return True
         # Docker would create a missing volume.
         if not all(source.startswith("/") or volumes.exists(docker.client, source) for source in watch.mounts):
             return True

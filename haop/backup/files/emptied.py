@@ -73,6 +73,19 @@ def since(
     return [*filter(is_lost, before)]
 
 
+def of_databases(
+    before: Iterable[Contents], present: Sequence[Contents], rewritten: Collection[str], lost: Collection[Contents]
+) -> list[Contents]:
+    """Return the further contents that a new, empty database has replaced. `rewritten` names the mounts of dumps.
+
+    Such a database has nearly as many files as a used one, but a server never writes all of its files again.
+    """
+    fewer = {now.name: now.files for now in present if now.name in rewritten}
+    return [
+        earlier for earlier in before if fewer.get(earlier.name, earlier.files) < earlier.files and earlier not in lost
+    ]
+
+
 def still_lacking(lost: Iterable[Contents], present: Sequence[Contents]) -> list[Contents]:
     """Return the lost contents whose mounts have fewer files than then."""
     return [each for each in lost if not (now := successor(each, present)) or now.files < each.files]

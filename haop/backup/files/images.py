@@ -16,6 +16,8 @@ from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.model.application_report import Image
 
+_MOST_COMPRESSION = 100
+
 
 def wanted(by_service: Mapping[str, Image], exclude: Collection[str]) -> dict[str, Image]:
     """Return the images that the owner has not excluded, by their IDs."""
@@ -35,11 +37,17 @@ def store(
                 continue
             try:
                 with closing(image_archives.save(docker, image.id)) as archive:
-                    stored[image.id], _ = place.store(f"image {image.name}", archive)
+                    snapshot, size = place.store(f"image {image.name}", archive)
             except SnapshotsLost:
                 raise
             except HaopError as error:
                 problems.append(f"the image {image.name} was not stored: {error.message}")
+                continue
+            # The containerd store may write an archive without its layers, and report no error (moby issue 49473).
+            if size * _MOST_COMPRESSION < (image_archives.size(docker, image.id) or 0):
+                problems.append(f"Docker has saved the image {image.name} without its layers; pull it again")
+            else:
+                stored[image.id] = snapshot
     return stored, problems
 
 

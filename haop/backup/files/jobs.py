@@ -147,12 +147,20 @@ class FileRepository:
             running.send(content)
             return _result(running.lines, running, str, report)
 
-    def receive(self, job: Fetch, report: Callable[[str], None]) -> Iterator[bytes]:
-        """Run a job whose output is data, and yield those. Its result is the last line of its errors."""
+    def receive(self, snapshot: str, report: Callable[[str], None]) -> Iterator[bytes]:
+        """Yield the content of an attachment. Raises `HaopError` if it has ended early."""
+        end, held = secrets.token_hex(16), b""
         with ExitStack() as stack:
-            running = self.start(stack, job, report, read_only={}, writable={})
-            yield from running.chunks
+            running = self.start(stack, Fetch(snapshot, end), report, read_only={}, writable={})
+            for chunk in running.chunks:
+                content = held + chunk
+                held = content[-len(end) :]
+                if len(content) > len(end):  # An empty chunk would end a request to Docker.
+                    yield content[: -len(end)]
+                if held == end.encode():
+                    return
             _result([running.last_error], running, bool, report)
+            raise HaopError("the download has ended early")
 
     def start(
         self,
@@ -208,7 +216,7 @@ class FileRepository:
             scratch=(WORK, ROOT),
             hostname=self.cluster_id,
             is_urgent=is_reading,  # the operator waits for a restore
-            has_input=isinstance(job, Attach),
+            has_input=isinstance(job, Attach | Fetch),
             environment={"PYTHONPATH": f"{WORK}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **guard.time_scale()},
         )
 

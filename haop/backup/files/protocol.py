@@ -25,6 +25,7 @@ WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start,
 
 INTERIM, DEPLOYED = "interim", "deployed"  # It is one between the hourly ones; it is the first after a deployment.
 ATTACHMENT, ATTACHED_FILE = "attachment", "/attachment"  # This is an image or a dump; see `attachments.py`.
+DUMPED_FILES = "dumped-files"  # the number of live files that its dumps replace
 NEEDS = "needs"  # the IDs of `Manifest.needed_snapshots`, joined by "+"
 
 
@@ -72,9 +73,13 @@ class Attach:
 
 @dataclass(frozen=True, slots=True)
 class Fetch:
-    """Write an attachment to the container's output, and the result to its errors."""
+    """Write an attachment and then `end` to the container's output, and any error to its errors.
+
+    Docker drops the output that is unread shortly after a container's end, so the job then waits to be stopped.
+    """
 
     snapshot: str
+    end: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

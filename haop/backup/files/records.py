@@ -1,6 +1,6 @@
 """What the backup of the application's files stores among the records."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
@@ -45,7 +45,26 @@ class Watch:
     """Where haop looks for changes since the newest snapshot."""
 
     mounts: Mapping[str, str]  # the snapshot's path of each volume and path of the machine
+    containers: str  # `docker_record.digest` of the snapshot's record
+    since: float  # when restic began to read the mounts, after the dumps
     ignored: tuple[str, ...]  # patterns of the snapshot's paths
+
+
+@dataclass(frozen=True, slots=True)
+class Dumped:
+    """The dumps of a snapshot, and why a service has none."""
+
+    dumps: Mapping[str, Dump] = field(default_factory=dict)  # by service
+    problems: Mapping[str, str] = field(default_factory=dict)  # likewise
+    settled: tuple[str, ...] = ()  # the services that an interim snapshot need not examine again
+
+    def of(self, services: Collection[str]) -> Dumped:
+        """Return the part about these services."""
+        return Dumped(
+            {service: dump for service, dump in self.dumps.items() if service in services},
+            {service: problem for service, problem in self.problems.items() if service in services},
+            tuple(service for service in self.settled if service in services),
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,8 +92,7 @@ class Status:
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)
     stored_images: Mapping[str, str] = field(default_factory=dict)  # see `Manifest`
-    dumps: Mapping[str, Dump] = field(default_factory=dict)  # likewise
-    dump_problems: Mapping[str, str] = field(default_factory=dict)  # by service
+    dumped: Dumped = Dumped()
     sqlite_files: tuple[str, ...] = ()
     sqlite_copies: Mapping[str, str] = field(default_factory=dict)  # the snapshot with a copy that made writers wait
     contents: tuple[Contents, ...] = ()  # of the newest snapshot
@@ -96,7 +114,7 @@ class Status:
 
     def without_snapshots(self) -> Status:
         """Return the status of a repository that lacks the snapshots so far, and their attachments."""
-        return replace(self, taken_at=0, snapshot="", damage="", stored_images={}, dumps={}, sqlite_copies={})
+        return replace(self, taken_at=0, snapshot="", damage="", stored_images={}, dumped=Dumped(), sqlite_copies={})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

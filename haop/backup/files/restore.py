@@ -28,6 +28,7 @@ from haop.backup.files.protocol import (
 )
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.daemon import Docker
+from haop.errors import HaopError
 from haop.guard import config as guard
 from haop.system.progress import Progress
 
@@ -123,7 +124,7 @@ def places(manifest: Manifest, site: ComposeLocation) -> list[Place]:
 
 def renaming(manifest: Manifest, site: ComposeLocation) -> Renaming:
     """Return the names and paths that the mounts of a snapshot's containers have at a site."""
-    recorded = {details["Config"]["Labels"].get(FOLDER) for details in manifest.docker.containers} - {None}
+    recorded = {details["Config"]["Labels"].get(FOLDER) for details in manifest.docker.all_containers} - {None}
     folders = dict.fromkeys(recorded, site.folder) if manifest.has_compose_files else {}
     volumes = {}
     for mount in manifest.mounts:
@@ -146,7 +147,12 @@ def loaded_dumps(
         for service in loading.within(manifest, str(PurePosixPath(place.mount.path, place.only))):
             with progress.step(f"load the dump of {service}") as report:
                 server = loading.loaded(repository, manifest, service, renaming(manifest, site), report)
-                volumes[service] = stack.enter_context(server)
+                try:
+                    volumes[service] = stack.enter_context(server)
+                except HaopError as error:
+                    file = loading.saved_as_file(repository, manifest, service, report)
+                    hint = "load that file with the server's own client, and then delete it"
+                    raise HaopError(f"{error.message}; the dump itself is in {file}", hint=hint) from error
         yield volumes
 
 

@@ -94,7 +94,7 @@ def _has_changes(task: Task) -> bool:
     if not status.watch or task.repository.is_busy():
         return False
     task.status.update(lambda old: replace(old, looked_at=time.time()))
-    return changes.are_there(task.repository, status.watch, status.taken_at)
+    return changes.are_there(task.stack, task.repository, status.watch)
 
 
 def _ignore(_progress: str) -> None:

@@ -18,7 +18,6 @@ from haop.backup.files import changes, deployed, emptied, images, mounts, retent
 from haop.backup.files.attachments import Attachments
 from haop.backup.files.database_backups import DatabaseBackups, have_other_data, wal_position
 from haop.backup.files.dumps import taking
-from haop.backup.files.dumps.taking import Dumped
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
@@ -38,7 +37,7 @@ from haop.backup.files.protocol import (
     Take,
     Taken,
 )
-from haop.backup.files.records import Selection, Status
+from haop.backup.files.records import Dumped, Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
 from haop.backup.layout import PROVISIONAL
@@ -143,7 +142,6 @@ class Task:
                 taken_at=began,
                 renewed_at=status.renewed_at if is_interim else began,
                 looked_at=time.time(),
-                watch=changes.watch_after(job, taken),
                 sqlite_copies={
                     path: job.manifest.earlier_copies.get(path, taken.snapshot) for path in taken.waiting_sqlite_files
                 },
@@ -220,7 +218,11 @@ class Task:
         with closing(docker.client):
             image = self.repository.image(docker)
             missing = [mount for mount in outermost(manifest.mounts) if not mount_exists(docker, image, mount)]
-            by_service = {**before.images, **observed.images(docker)}  # A service may have no container at the moment.
+            by_service = {**before.images}  # A service may have no container at the moment.
+            for service, present in observed.images(docker).items():
+                # The containerd store may have dropped the image since it was stored.
+                is_known = not present.fingerprint and service in by_service and by_service[service].id == present.id
+                by_service[service] = by_service[service] if is_known else present
             record = observed.record(docker)
         for mount in missing:
             if mount.name == COMPOSE_FOLDER:  # No restore could use a snapshot without it.
@@ -273,7 +275,7 @@ class Task:
         stored, image_problems = images.store(images.wanted(used, self.archive.exclude), known, place)
         stored |= {id_: known[id_] for id_ in kept & known.keys()}
         self.status.update(lambda status: replace(status, stored_images=stored))
-        dumped = self._dump(manifest, before if is_interim else None, place)
+        dumped = self._dump(manifest, before.dumped if is_interim else Dumped(), place)
         manifest = replace(
             manifest,
             stored_images=stored,
@@ -285,25 +287,19 @@ class Task:
             replace(job, manifest=manifest),
             {mount.location: mount.path for mount in outermost(manifest.mounts)},
         )
+        began = time.time()
         taken = self.repository.run(job, Taken, report, read_only=sources)
-        self.status.update(lambda status: replace(status, dumps=dumped.dumps, dump_problems=dumped.problems))
+        watch = changes.watch_after(job, taken, began)
+        self.status.update(lambda status: replace(status, dumped=dumped, watch=watch))
         return job, replace(taken, problems=(*taken.problems, *image_problems))
 
-    def _dump(self, manifest: Manifest, shared: Status | None, place: Attachments) -> Dumped:
-        """Dump the other databases. With the status of a snapshot whose dumps are shared, only those that it lacks."""
-        running = [service_of(listed) for listed in self.containers() if listed["State"] == "running"]
-        commands = self.archive.before_snapshot
-        services = [
-            service
-            for service in dict.fromkeys(running)
-            if (service not in manifest.databases or service in commands)
-            and (not shared or service in shared.dump_problems)
-        ]
-        docker = Docker()
+    def _dump(self, manifest: Manifest, shared: Dumped, place: Attachments) -> Dumped:
+        """Dump the other databases that run, except those that `shared` has."""
+        running = dict.fromkeys(service_of(listed) for listed in self.containers() if listed["State"] == "running")
+        docker, commands = Docker(), self.archive.before_snapshot
+        services = [service for service in running if service not in manifest.databases or service in commands]
         with closing(docker.client):
-            new = taking.take(docker, manifest, services, commands, place)
-        earlier = {service: dump for service, dump in (shared.dumps if shared else {}).items() if service in running}
-        return replace(new, dumps={**earlier, **new.dumps})
+            return taking.take(docker, manifest, services, commands, place, shared=shared)
 
     def _record_loss(self, error: SnapshotsLost) -> None:
         """Record that no snapshot counts until the next one, which may take hours."""

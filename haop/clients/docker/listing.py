@@ -6,6 +6,7 @@ stop Docker has answered. An inspection waits for that update, so narrow the lis
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import Any
 
 import docker
@@ -107,3 +108,10 @@ def volumes(client: docker.APIClient, names: Iterable[str]) -> Iterator[tuple[st
     for name in names:
         with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
             yield name, client.inspect_volume(name)
+
+
+def started_at(client: docker.APIClient, container: str) -> float:
+    """Return when a container was last started; 0 if it is gone."""
+    for _, details in inspected(client, [{"Id": container}]):
+        return datetime.fromisoformat(details["State"]["StartedAt"]).timestamp()
+    return 0

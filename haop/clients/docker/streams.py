@@ -13,12 +13,14 @@ from haop.clients.docker import engine
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 
+_TAIL_BYTES = 1000
+
 
 def send(answer: Response, content: Iterable[bytes]) -> None:
     """Write to the input of the program whose output is `answer`, and close it. A program that has ended says why."""
     with (
         socket.socket(fileno=os.dup(answer.raw.fileno())) as connection,
-        suppress(BrokenPipeError, ConnectionResetError),
+        suppress(ConnectionError),
     ):
         for chunk in content:
             connection.sendall(chunk)
@@ -32,16 +34,22 @@ def of_program(
     variables: Mapping[str, str],
     *,
     source: Iterable[bytes] | None = None,
+    last_words: bytes = b"",
     seconds: int | None,
 ) -> Iterator[bytes]:
     """Run a program in a container, and yield its output. It must print little until it has read all of `source`.
 
+    Docker drops the output that is unread two seconds after a program's end. So a program with `last_words` waits for
+    the end of its input, which comes once those words have arrived.
+
     Raises:
         HaopError: it has failed, or has printed nothing for so many seconds.
     """
-    errors = b""
+    errors = tail = b""
     with engine.translate_errors("run a program in a container"):
-        created = client.exec_create(container, [*argv], stdin=source is not None, environment={**variables})["Id"]
+        created = client.exec_create(
+            container, [*argv], stdin=bool(last_words) or source is not None, environment={**variables}
+        )["Id"]
         address = f"{client.base_url}/v{client.api_version}/exec/{created}/start"
         with client.post(address, json={}, stream=True, timeout=seconds) as answer:
             answer.raise_for_status()
@@ -50,10 +58,13 @@ def of_program(
             try:
                 with suppress(ProtocolError):  # It has ended before it had read its input.
                     for stream, chunk in engine.chunks(answer):
-                        if stream == 1:
-                            yield chunk
-                        else:
-                            errors = (errors + chunk)[-1000:]
+                        if stream != 1:
+                            errors = (errors + chunk)[-_TAIL_BYTES:]
+                            continue
+                        yield chunk
+                        tail = (tail + chunk[-_TAIL_BYTES:])[-_TAIL_BYTES:]
+                        if last_words and last_words in tail:
+                            send(answer, ())
             except ReadTimeoutError:
                 raise HaopError(f"it has printed nothing for {seconds} s") from None
         ended = wait_until(
@@ -61,7 +72,9 @@ def of_program(
             deadline=client.timeout,
             waiting_for="a program in a container to finish",
         )
-    if ended["ExitCode"]:
+    if ended["ExitCode"] != 0:
         lines = errors.decode(errors="replace").strip().splitlines()
         reason = next((line for line in lines if "error" in line.lower()), lines[-1] if lines else "")
         raise HaopError(reason or f"it has ended with exit code {ended['ExitCode']}")
+    if last_words not in tail:
+        raise HaopError("its output has ended early")

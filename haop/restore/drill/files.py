@@ -16,7 +16,7 @@ from haop.application.stack import ObservedStack
 from haop.backup.files import choice
 from haop.backup.files.dumps import loading
 from haop.backup.files.layout import Layout
-from haop.backup.files.manifest import CONFIGURATION, ROOT, Manifest, outermost, snapshot_path
+from haop.backup.files.manifest import ROOT, Manifest, outermost, snapshot_path
 from haop.backup.files.protocol import REPAIRED, STAGING
 from haop.backup.files.records import Selection
 from haop.backup.files.task import Task
@@ -27,7 +27,7 @@ from haop.guard import config as guard
 from haop.model.text import abridged_list, counted
 from haop.restore.drill import files_worker
 from haop.restore.drill.files_worker import Compare, Compared, Paths, Read
-from haop.restore.drill.scratch import Needs, Report, Scratch
+from haop.restore.drill.scratch import Needs, NoRoom, Report, Scratch
 from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.system import package
 
@@ -128,7 +128,11 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
 
 
 def load_dumps(scratch: Scratch, stored: StoredFiles, room: int, report: Report) -> Iterator[str]:
-    """Load each dump into a temporary server, and yield why one was not loaded. `room` is free for their files."""
+    """Load each dump into a temporary server, and yield why one cannot be loaded.
+
+    Raises:
+        NoRoom: their files would take more than `room` bytes.
+    """
 
     def go_on(progress: str) -> None:
         scratch.check()
@@ -137,8 +141,7 @@ def load_dumps(scratch: Scratch, stored: StoredFiles, room: int, report: Report)
     manifest, same_place = stored.manifest, Renaming(project=stored.manifest.project["name"])
     for service in loading.within(manifest, ROOT):
         if manifest.dumps[service].bytes * _LOAD_FACTOR > room:
-            yield f"the dump of {service} was not loaded, because Docker's disk lacks the room"
-            continue
+            raise NoRoom(f"Docker's disk lacks the room to load the dump of {service}")
         try:
             with loading.loaded(stored.repository, manifest, service, same_place, go_on, purpose="drill"):
                 pass
@@ -195,16 +198,10 @@ def _name(mount: Listed, container: Listed, layout: Layout) -> str:
     return source.removeprefix(f"{layout.project.name}_")
 
 
-def changed_since(earlier: Manifest, containers: Sequence[Listed]) -> list[Listed]:
-    """Return the containers whose image or configuration is not that of a snapshot, as far as the snapshot tells."""
-
-    def is_same(container: Listed) -> bool:
-        service = container["Labels"][SERVICE]
-        image, configuration = earlier.images.get(service), container["Labels"].get(CONFIGURATION, "")
-        has_same_keys = earlier.configurations.get(service, configuration) == configuration
-        return bool(image and image.id == container["ImageID"] and has_same_keys)
-
-    return [each for each in containers if not is_same(each)]
+def created_since(earlier: Manifest, containers: Sequence[Listed]) -> list[Listed]:
+    """Return the containers that a snapshot has not recorded."""
+    recorded = {details["Id"] for details in earlier.docker.containers}
+    return [container for container in containers if container["Id"] not in recorded]
 
 
 def other_files(

@@ -312,10 +312,15 @@ class _Steps:
             except NoRoom:
                 self._read_files(chosen, task, 0)
             if task and chosen.manifest.dumps:
-                with self._progress.step("load the dumps") as report:
-                    self.report.problems += tuple(
-                        files.load_dumps(self._scratch, chosen, free - room.reserve(total), report)
-                    )
+                self._load_dumps(chosen, free - room.reserve(total))
+
+    def _load_dumps(self, chosen: StoredFiles, free: int) -> None:
+        try:
+            with self._progress.step("load the dumps") as report:
+                for problem in files.load_dumps(self._scratch, chosen, free, report):
+                    self.report.problems += (problem,)
+        except NoRoom as error:
+            self.report.method, self.report.caveat = "stream", f"{error}, so it was only verified as a stream"
 
     def _read_files(self, chosen: StoredFiles, task: Task | None, reserve: int) -> None:
         report, began = self.report, time.monotonic()
@@ -340,8 +345,8 @@ class _Steps:
 
 
 def _is_being_deployed(task: Task, chosen: StoredFiles) -> bool:
-    """Return whether a container differs from the snapshot, and is so new that its own may still be under way."""
-    later = files.changed_since(chosen.manifest, task.containers())
+    """Return whether the snapshot lacks a container that is so new that its own snapshot may still be under way."""
+    later = files.created_since(chosen.manifest, task.containers())
     return any(0 <= time.time() - each["Created"] < _DEPLOYMENT_SECONDS for each in later)
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from haop.application import docker_record, images, recreation, shell_variables
+from haop.application import docker_record, images, recreation
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.docker_record import Details, service_of
@@ -23,26 +23,9 @@ from haop.clients.docker import creation
 from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
-from haop.restore.machine import compose_files
 from haop.system.dialogue import Operator
 
-_HEADING = "\n# haop restore machine has added these: the lost machine's containers had them, and no file did.\n"
 _NAMES_PLACE = re.compile(rb"\$\{?(PWD|COMPOSE_PROJECT_NAME)\b")
-
-
-def restore_variables(manifest: Manifest, site: ComposeLocation, operator: Operator) -> Iterator[str]:
-    """Add the values that Compose took from the shell to the restored `.env`. Yield each reason not to start."""
-    if not manifest.has_compose_files:
-        return
-    project = compose_files.moved(ComposeProject(**manifest.project), Path(site.folder))
-    variables = shell_variables.of_project(project, manifest.docker)
-    file = Path(shell_variables.env_files(project)[-1])
-    if variables.values:
-        with open(file, "a", encoding="utf-8", opener=lambda path, flags: os.open(path, flags, 0o600)) as env:
-            env.write(_HEADING + shell_variables.assignments(variables.values))
-        operator.caution(f"{file.name} has got {', '.join(variables.values)}, which no file had; keep it out of git")
-    if manifest.docker.containers and (names := [name for name in variables.unknown if name not in os.environ]):
-        yield f"the Compose files need {', '.join(names)}, which no file and no container had; set that in {file.name}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +43,7 @@ class Recreation:
         record, old, services = manifest.docker, manifest.project["name"], config.get("services", {})
         known = restore.renaming(manifest, site)
         containers = {}
-        for details in (*record.removed, *record.containers):
+        for details in record.all_containers:
             name, service = details["Name"].lstrip("/"), service_of(details)
             if re.fullmatch(rf"{re.escape(old)}[-_]{re.escape(service)}[-_]\d+", name):
                 containers[name] = services.get(service, {}).get("container_name") or project.name + name.removeprefix(
@@ -85,7 +68,7 @@ class Recreation:
     def create_networks_and_volumes(self, operator: Operator) -> Iterator[str]:
         """Create those that this machine lacks, with their drivers and options. Yield each reason not to start."""
         docker, record, renaming = Docker(), self.manifest.docker, self.renaming
-        endpoints = [pair for details in (*record.removed, *record.containers) for pair in details["Networks"].items()]
+        endpoints = [pair for details in record.all_containers for pair in details["Networks"].items()]
         fixed = {name for name, endpoint in endpoints if any((endpoint.get("IPAMConfig") or {}).values())}
         for name, network in record.networks.items():
             settings = self._settings(network, renaming.networks)
@@ -113,7 +96,7 @@ class Recreation:
     def create_containers(self, services: Collection[str]) -> Iterator[str]:
         """Create the missing containers of these services, and start none. Yield why one was not created."""
         docker, record = Docker(), self.manifest.docker
-        for details in (*record.containers, *record.removed):
+        for details in record.all_containers:
             service, made = service_of(details), recreation.request(details, record, self.renaming)
             if service not in services or creation.has_container(docker, made["Name"]):
                 continue

@@ -45,8 +45,8 @@ def refilled(stored: StoredFiles, progress: Progress) -> StoredFiles:
 def _with_refill(stored: StoredFiles, problem: str, full: Snapshot, earlier: Manifest) -> StoredFiles:
     manifest, chosen = stored.manifest, stored.chosen
     source = next((each for each in earlier.mounts if problem.startswith(f"{each.name} had ")), None)
-    if not source:
-        return stored
+    if not source or any(is_in(dump.folder, source.path) for dump in earlier.dumps.values() if dump.snapshot):
+        return stored  # The printed command loads the earlier dump.
     files = earlier.file_counts.get(source.name, 0)
     lost = emptied.Contents(name=source.name, targets=source.targets, files=files, at=math.ceil(full.ended))
     problems = check.problems_of(earlier, source, "")

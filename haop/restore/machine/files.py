@@ -15,7 +15,7 @@ from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
 from haop.backup.files import choice, restore, setup
 from haop.backup.files.jobs import FileRepository
-from haop.backup.files.manifest import Manifest
+from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.restore import Place
 from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
@@ -135,22 +135,19 @@ class FileRestore:
             )
         return differences
 
-    def load_dumps(self, progress: Progress) -> Iterator[str]:
-        """Load the dumps into their mounts, once the servers' settings are back. Yield each that was not loaded."""
-        stored, manifest = self.stored, self.stored.manifest
-        for top in sorted({dump.top for dump in manifest.dumps.values() if dump.snapshot}):
-            mount = manifest.mount_of(top)
-            place = Place(mount, self.site.real(mount.source), {})
-            if any(mount_limits.is_in(place.location, path) for path in self.declined):
-                continue
-            try:
-                with restore.loaded_dumps(stored.repository, manifest, place, self.site, progress) as loaded:
-                    chosen = replace(stored.chosen, following=None)
-                    if restore.run(stored.repository, chosen, manifest, [place], progress, loaded=loaded).kept:
-                        yield f"{mount.name} has the files of a database already, which stay; {TO_GET}"
-            except HaopError as error:
-                command = file_command(mount.name, stored.chosen.snapshot.ended)
-                yield f"{mount.name} is empty: {error.message}; try again: {command}"
+    def load_dump(self, mount: Mount, progress: Progress) -> str | None:
+        """Load the dump of a mount, once its server's settings are back. Return why it was not loaded."""
+        stored, place = self.stored, Place(mount, self.site.real(mount.source), {})
+        if any(mount_limits.is_in(place.location, path) for path in self.declined):
+            return None
+        try:
+            with restore.loaded_dumps(stored.repository, stored.manifest, place, self.site, progress) as loaded:
+                chosen = replace(stored.chosen, following=None)
+                done = restore.run(stored.repository, chosen, stored.manifest, [place], progress, loaded=loaded)
+        except HaopError as error:
+            command = file_command(mount.name, stored.chosen.snapshot.ended)
+            return f"{mount.name} lacks its database: {error.message}; to try again: {command} --replace"
+        return f"{mount.name} has the files of a database already, which stay; {TO_GET}" if done.kept else None
 
     def fit_to_database(self, recovery: Recovery, checks: Preflight, operator: Operator) -> None:
         """Add the next snapshot's uploads for a target whose time only the recovery has shown, and report a gap."""

@@ -15,6 +15,7 @@ class StoreRestore:
     next_step: str = ""  # for the operator, once the database runs
     snapshot: str = ""  # from which the application's files were restored
     target: str = ""  # to which the files were restored, until the project is written
+    loaded: tuple[str, ...] = ()  # the snapshot's paths of the mounts whose dumps are loaded
     doubts: tuple[str, ...] = ()  # why the application must not start by itself
     has_data: bool = False  # the database has started on the restored data
 

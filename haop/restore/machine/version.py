@@ -46,7 +46,7 @@ def provide(
 ) -> Iterator[str]:
     """Give each service's recorded image its name among `names`. Yield each reason not to start the application."""
     manifest, declared, by_name = stored.manifest, config.get("services", {}), dict[str, list[str]]()
-    used = manifest.images.keys() & {*declared, *map(service_of, manifest.docker.containers)}
+    used = manifest.images.keys() & {*declared, *map(service_of, manifest.docker.all_containers)}
     for service in sorted(used, key=lambda service: (service not in manifest.running, service)):
         by_name.setdefault(names[service], []).append(service)
     for name, users in by_name.items():
@@ -100,19 +100,27 @@ def start(project: ComposeProject, manifest: Manifest, progress: Progress) -> No
         is_pullable = not any(details["Config"]["Image"].startswith("sha256:") for details in present.values())
         if declared and is_pullable:
             compose_project.start(project, *declared, keeps_images=True, keeps_containers=True)
-        rest = {*manifest.running, *declared} - {*manifest.databases, *(declared if is_pullable else ())}
+        rest = {*_ran(manifest), *declared} - {*manifest.databases, *(declared if is_pullable else ())}
         recreation.start(docker, containers.all_of_project(docker, project.name), rest, besides=manifest.databases)
 
 
 def require_running(project: ComposeProject, manifest: Manifest, progress: Progress) -> list[str]:
     """Observe the services that `start` has started. Return the others."""
-    declared, ran = _to_start(project, manifest), {*manifest.running} - {*manifest.databases}
+    declared, ran = _to_start(project, manifest), _ran(manifest)
     if names := {*declared, *ran}:
         # A job such as a migration may have been running, and ends by itself.
         servers = [name for name in ran if declared.get(name, {}).keys() & {"ports", "expose", "healthcheck"}]
-        services.require_running(project, names, servers if declared else ran, progress)
+        services.require_running(project, names, servers if declared else ran & {*manifest.running}, progress)
     usual = compose_project.configuration(project)["services"] if manifest.has_compose_files else ()
     return [name for name in usual if name not in {*names, manifest.database}]
+
+
+def _ran(manifest: Manifest) -> set[str]:
+    """Return the services to start without Compose: those that ran, or all of a stack without files that was down."""
+    ran = {*manifest.running} - {*manifest.databases}
+    if ran or manifest.has_compose_files:
+        return ran
+    return {*map(service_of, manifest.docker.all_containers)} - {*manifest.databases}
 
 
 def _to_start(project: ComposeProject, manifest: Manifest) -> dict[str, Any]:

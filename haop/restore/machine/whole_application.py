@@ -27,7 +27,7 @@ from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
 from haop.restore.checks import deployment
 from haop.restore.checks.versions import StoredSnapshots
-from haop.restore.machine import compose_files, containers, plan, secrets, version
+from haop.restore.machine import compose_files, plan, secrets, variables, version
 from haop.restore.machine.containers import Recreation
 from haop.restore.machine.files import TO_GET, FileRestore
 from haop.restore.machine.plan import Plan
@@ -58,8 +58,8 @@ def prepare(
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
         if private_folder.is_missing(planned.root):
             private_folder.unlink(planned.root)
-        others = [*_restore_files(files, planned, operator)]
-        others += containers.restore_variables(stored.manifest, files.site, operator)
+        others = _restore_files(files, planned, operator)
+        variables.restore(stored.manifest, files.site, operator)
         try:
             fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, request, has_files=True)
             files.require_no_database(fitted.spec)
@@ -78,7 +78,7 @@ def prepare(
                     doubts += _provide(files, project, operator)
             except HaopError as error:
                 doubts.append(f"the application's images were not restored: {error.message}")
-        doubts += files.load_dumps(operator)
+        doubts += _load_dumps(files, planned.root / DOT_HAOP, operator)
     return replace(fitted, stored=planned.stored, snapshot=stored.chosen.snapshot.id, doubts=doubts)
 
 
@@ -120,7 +120,7 @@ class ApplicationStart:
 
     def _create(self, project: ComposeProject, services: Collection[str]) -> None:
         manifest = self._files.stored.manifest
-        if not manifest.docker.containers and not manifest.docker.removed:
+        if not manifest.docker.all_containers:
             return
         try:
             with (
@@ -184,7 +184,11 @@ class ApplicationStart:
         override = application.override
         command = start_command.command(override) if override else start_command.of_project(application.project)
         if not (manifest := files.stored.manifest).has_compose_files:
-            ran = (details for details in manifest.docker.containers if service_of(details) in manifest.running)
+            ran = (
+                details
+                for details in manifest.docker.all_containers
+                if service_of(details) in manifest.running or not manifest.running
+            )
             command = shlex.join(["docker", "start", *(details["Name"].lstrip("/") for details in ran)])
         if not (self._is_started or self._fits()):
             checks.missing(f"{done}, but the application may not fit them, and was not started")
@@ -240,7 +244,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
     done = StoreRestore(
         url=planned.stored.access.url, digest="", is_new_cluster=False, snapshot=snapshot, target=planned.stored.target
     )
-    if STORE_RESTORE.read_if_intact(records) == done:
+    if (begun := STORE_RESTORE.read_if_intact(records)) and replace(begun, loaded=()) == done:
         return ()
     present, others = override_file.file_with_override(folder), files.run(operator)
     restored = override_file.file_with_override(folder)
@@ -250,6 +254,17 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
     if not others:
         STORE_RESTORE.write(records, done)
     return others
+
+
+def _load_dumps(files: FileRestore, records: Path, operator: Operator) -> Iterator[str]:
+    """Load the dumps that no earlier call has loaded, and yield why one was not loaded."""
+    manifest, begun = files.stored.manifest, STORE_RESTORE.read_if_intact(records)
+    tops = {dump.top for dump in manifest.dumps.values() if dump.snapshot}
+    for top in sorted(tops - {*(begun.loaded if begun else ())}):
+        if problem := files.load_dump(manifest.mount_of(top), operator):
+            yield problem
+        elif begun:
+            STORE_RESTORE.write(records, begun := replace(begun, loaded=(*begun.loaded, top)))
 
 
 def _differences(files: FileRestore, planned: Plan, others: Sequence[str]) -> Iterator[str]:

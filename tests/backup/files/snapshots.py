@@ -1,5 +1,6 @@
 """Configures, lists and restores snapshots with the command line."""
 
+import json
 import re
 from pathlib import Path
 
@@ -21,7 +22,14 @@ def configure(stack, code=0, **keys):
 
 
 def snapshots(stack):
-    return {each.name for each in stack.repository.glob("haop-files/snapshots/*") if "tmp" not in each.name}
+    """Return the IDs of the snapshots of the files, without those of images and dumps."""
+    if not any(stack.repository.glob("haop-files/snapshots/*")):
+        return set()
+    return {snapshot["id"] for snapshot in json.loads(restic(stack, "snapshots", "--json", "--path=/files"))}
+
+
+def newest_paths(stack):
+    return restic(stack, "ls", "--path=/files", "latest")
 
 
 def restic(stack, *arguments):

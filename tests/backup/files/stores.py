@@ -9,7 +9,7 @@ from haop.application.declared import ComposeLocation
 from haop.backup.files import jobs, restore
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest, Mount
-from haop.backup.files.protocol import Inspect, Take, Taken
+from haop.backup.files.protocol import Inspect, Opening, Take, Taken
 from haop.backup.store.access import StoreAccess
 from haop.system.progress import NO_PROGRESS
 from tests.backup.files.application import described, fill
@@ -37,7 +37,7 @@ class Files:
     def take(self, inspection=None, **fields):
         manifest = Manifest(project={}, project_name="", database="db", user=0, group=0, mounts=(self.mount,))
         job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
-        job = replace(job, inspection=inspection or Inspect(), **fields)
+        job = replace(job, opening=Opening(inspection=inspection or Inspect()), **fields)
         return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
 
     def restored(self, choice=None):

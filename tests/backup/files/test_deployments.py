@@ -12,7 +12,7 @@ import pytest
 
 from haop.system.waiting import wait_until
 from tests.backup.files.application import uploads, write
-from tests.backup.files.snapshots import configure, restic, restored, snapshots
+from tests.backup.files.snapshots import configure, newest_paths, restic, restored, snapshots
 from tests.restore.machine.machines import lost_stack, restore
 from tests.steps.protect.stack import DATA, plain
 
@@ -54,7 +54,7 @@ def test_upload_beside_pgdata_comes_back_and_the_databases_files_are_in_no_snaps
 
     assert (restored(stack, "../state/media/invoice.pdf"), invoice.read_text()) == (invoice, "paid")
 
-    assert "/pgdb" not in restic(stack, "ls", "latest")
+    assert "/pgdb" not in newest_paths(stack)
     assert "PostgreSQL's data" in stack.haop("restore", "file", "../state/pgdb/PG_VERSION", "--latest", code=2)
     assert stack.orders() == 1000
 
@@ -92,12 +92,12 @@ def test_snapshot_follows_a_new_folder_with_other_files_without_any_command(stac
     deploy(stack, release, "base.yaml", "production.yaml")
 
     def has_release():
-        return snapshots(stack) - before and f"{release}/public/logo.png" in restic(stack, "ls", "latest")
+        return snapshots(stack) - before and f"{release}/public/logo.png" in newest_paths(stack)
 
     wait_until(has_release, deadline=120, pause=2, waiting_for="the guard's snapshot")
     upload(stack, "/scans/first.tif", "scanned")
     stack.haop("backup")
-    listed = restic(stack, "ls", "latest")
+    listed = newest_paths(stack)
     assert (f"{stack.base}/shared/.env" in listed, f"{stack.folder}/" in listed, "/pgdb" in listed) == (1, 0, 0)
     assert restored(stack, "scans/first.tif").read_text() == "scanned"
     assert stack.problems(0) == []
@@ -118,7 +118,7 @@ def test_snapshot_follows_a_link_and_has_the_folder_that_the_container_still_wri
 
     stack.haop("backup")
 
-    listed = restic(stack, "ls", "latest")
+    listed = newest_paths(stack)
     assert (f"{fourth}/VERSION" in listed, f"{third}/public/late.png" in listed, "/pgdb" in listed) == (1, 1, 0)
     assert stack.problems(0) == []
 
@@ -160,7 +160,7 @@ def test_latest_snapshot_is_that_of_the_earlier_data_while_the_database_has_othe
     before = snapshots(stack)
 
     def has_upload():
-        return "of-the-empty-database.png" in restic(stack, "ls", "latest")
+        return "of-the-empty-database.png" in newest_paths(stack)
 
     wait_until(has_upload, deadline=120, pause=2, waiting_for="a provisional snapshot")
 

@@ -1,10 +1,16 @@
 """The databases that haop does not archive come back consistent, or the snapshot says that they may not."""
 
+import os
+import time
+
 import pytest
 
 from haop.application.stack import Stack
 from haop.backup.files import restore
 from haop.backup.files.dumps import servers
+from haop.clients.docker import streams
+from haop.clients.docker.daemon import Docker
+from haop.errors import HaopError
 from haop.system.progress import NO_PROGRESS
 from tests.backup.files.application import write
 from tests.backup.files.other_databases import (
@@ -64,6 +70,7 @@ def test_postgresql_and_redis_return_and_an_interim_snapshot_shares_their_dumps(
     deploy(folder, project, services, ["stats", "queue"])
     stats, queue = (f"{project.name}-{name}-1" for name in services)
     in_postgres(stats, "CREATE ROLE reader; CREATE TABLE visits AS SELECT 'CREATE ROLE stats;' AS page")
+    in_postgres(stats, "ALTER SYSTEM SET work_mem = '7MB'")
     in_redis(queue, "set", "job", "pending")
     task = task_for(folder, Stack(project), **without_images(*services))
 
@@ -78,8 +85,51 @@ def test_postgresql_and_redis_return_and_an_interim_snapshot_shares_their_dumps(
         replace_mount(folder, task, listed(task).snapshots[-1], name)
         docker("volume", "rm", "replaced")
 
-    assert in_postgres(stats, "SELECT page, 'reader'::regrole FROM visits") == "CREATE ROLE stats;|reader"
+    assert (
+        in_postgres(stats, "SELECT page, 'reader'::regrole, current_setting('work_mem') FROM visits")
+        == "CREATE ROLE stats;|reader|7MB"
+    )
     assert in_redis(queue, "get", "job") == "pending"
+
+
+def test_server_of_another_user_that_starts_late_is_dumped_and_its_emptied_folder_is_reported(folder, project):
+    build_mariadb()
+    data = folder / "mysql"
+    data.mkdir()
+    os.chown(data, 1234, 1234)
+    wiki = {**MARIADB, "user": "1234:1234", "volumes": ["../mysql:/var/lib/mysql"], "command": "--pid-file=/tmp/pid"}
+    deploy(folder, project, {"wiki": {**wiki, "tmpfs": ["/run/mysqld:mode=1777"]}})
+    container, task = f"{project.name}-wiki-1", task_for(folder, Stack(project), **without_images("wiki"))
+    in_mariadb(container, LEDGER.format(engine="InnoDB") + "; INSERT INTO credit (amount) VALUES (0)")
+    docker("stop", container)
+    task.take_snapshot([], print)
+    docker("start", container)
+    task.take_snapshot([], print, is_interim=True)
+    full = listed(task).snapshots[-1]
+    assert [*newest_manifest(task).dumps] == ["wiki"]
+
+    docker("stop", container)
+    docker("run", "--rm", f"--volume={data}:/data", APP["image"], "find", "/data", "-mindepth", "1", "-delete")
+    docker("start", container)
+    assert [lost.name for lost in task.take_snapshot([], print).emptied] == ["../mysql"]
+
+    replace_mount(folder, task, full, "../mysql")
+    assert in_mariadb(container, BALANCE) == "0\t00FF270A"
+
+
+def test_slow_reader_gets_the_end_of_an_output_and_a_missing_end_is_an_error(folder, project):
+    deploy(folder, project, {"app": APP})
+
+    def read(script):
+        argv, client = ("sh", "-c", script), Docker().client
+        chunks = streams.of_program(client, f"{project.name}-app-1", argv, {}, last_words=b"the end", seconds=60)
+        first = next(chunks)
+        time.sleep(4)
+        return first + b"".join(chunks)
+
+    assert len(read("head -c 1300000 /dev/zero; printf 'the end'; cat")) == 1_300_007
+    with pytest.raises(HaopError, match="ended early"):
+        read("echo the beginning")
 
 
 def test_database_that_cannot_be_dumped_keeps_its_files_and_is_reported_until_it_has_a_command(folder, project):

@@ -61,7 +61,10 @@ def test_only_a_change_makes_a_snapshot_and_no_writer_of_sqlite_waits_for_it(fol
         writer.executescript("BEGIN EXCLUSIVE; INSERT INTO t VALUES (3)")
         assert (count_after_look(task), count_after_look(task)) == (2, 2)
 
-    assert task.prune([], print) == 0  # The first one has the copy that the second one needs.
+    docker("update", "--restart=always", f"{project.name}-app-1")
+    assert count_after_look(task) == 3
+
+    assert task.prune([], print) == 0  # The first one has the copy that the others need.
     restore_elsewhere(task, listed(task).snapshots[-1], ComposeLocation(str(folder / "new/shop"), "shop"))
     restored = folder / "new/state [1]"
     assert ((restored / "new/upload.png").read_text(), rows(restored / "wal.db"), rows(restored / "waits.db")) == (

@@ -19,6 +19,7 @@ services:
     <<: *common
     user: ${USER_ID}:${GROUP_ID:-0}
     command: serve --token "${TOKEN}" --price $$5
+    entrypoint: start ${OPTIONS} --now ${FURTHER}
     ports: ["127.0.0.1:${PORT:-8000}:80", {target: 443, published: "${TLS_PORT}", host_ip: 127.0.0.1}]
     volumes: ["${UPLOADS:?}/pictures:/pictures", "${PWD}/src:/src", "./${STATE}:/state:ro"]
     labels: ["router=Host(`${DOMAIN}`)"]

@@ -1,6 +1,5 @@
 """The files of a protected stack, in the folder for backups. The tests share the stack."""
 
-import json
 import os
 import re
 import signal
@@ -21,7 +20,7 @@ from haop.system.waiting import wait_until
 from tests.backup.files.application import APP_USER, add_application, described, fill, uploads, write
 from tests.backup.files.snapshots import configure, restored, snapshots
 from tests.polling import poll
-from tests.steps.protect.stack import DATA, HAOP, plain
+from tests.steps.protect.stack import HAOP, plain
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -154,25 +153,12 @@ def test_new_mount_is_in_the_next_snapshot(stack):
     assert "also covers avatars" in stack.haop("up")
 
 
-def test_new_anonymous_volume_is_a_finding_until_up_accepts_it(stack):
+def test_new_anonymous_volume_is_in_the_next_snapshot(stack):
     add_application(stack, "avatars:/avatars", "/cache")
-    assert stack.problems(3) == ["file-backup-new-mount"]
-    said = stack.haop("restore-point", "anonymous", code=3)
-    assert "/cache of app (an anonymous volume)" in said
-    assert "a name in the Compose file" in said
-    assert "not backed up: /cache of app" in stack.haop("up")
+    stack.docker("compose", "exec", "app", "sh", "-c", "echo a thumbnail >/cache/1.png")
+    stack.haop("restore-point", "anonymous")
     assert stack.problems(0) == []
-
-
-def test_anonymous_volume_of_an_image_is_known_before_its_service_starts(stack):
-    file = stack.folder / "compose.yaml"
-    document = json.loads(file.read_text())
-    document["services"]["tool"] = {"image": "postgres:17", "entrypoint": ["sleep", "infinity"], "init": True}
-    file.write_text(json.dumps(document))
-    assert f"not backed up: {DATA} of tool (an anonymous volume)" in stack.haop("up")
-    stack.up()
-    assert stack.problems(0) == []
-    stack.docker("compose", "rm", "--force", "--stop", "--volumes", "tool")
+    assert restored(stack, "/cache of app/1.png").read_text() == "a thumbnail\n"
 
 
 def test_edited_rules_for_logins_change_the_digest_that_makes_a_backup_due(stack):

@@ -11,6 +11,7 @@ from haop.application.declared import ComposeLocation
 from haop.application.stack import Database, Stack
 from haop.backup.files import schedule
 from haop.backup.files.protocol import REHEARSAL, Prune, RetainedBackup
+from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests.backup.files.application import described, fill, write

@@ -13,6 +13,7 @@ from haop.system.waiting import wait_until
 from tests.journeys.losses.machine import CLUSTER
 from tests.journeys.losses.owner import Owner
 from tests.journeys.losses.stack import COMPOSE_FILE, FILES
+from tests.journeys.twins.hosts import POSTGRES
 
 _BACKUP, _OFFSITE = f"{CLUSTER}-backup-1", f"{CLUSTER}-offsite-1"
 _SNAPSHOTS = "/haop-files/"  # restic's part of the store; the other names are encrypted
@@ -46,12 +47,48 @@ def add_mount(owner: Owner, source: str | None, name: str) -> None:
     application = document["services"]["app"]
     others = [each for each in application["volumes"] if not each.endswith(f"/{name}")]
     application["volumes"] = [*others, ":".join(filter(None, (source, f"{FILES}/{name}")))]
-    if not source:
-        owner.ledger.unsupported_mounts.add(name)
-    elif "/" not in source:
+    if source and "/" not in source:
         document["volumes"][source] = {}
     owner.machine.put(COMPOSE_FILE, yaml.safe_dump(document))
     owner.deploy()
+
+
+def take_key_from_shell(owner: Owner) -> None:
+    document = owner.machine.compose_file()
+    document["services"]["app"]["environment"]["VAULT_KEY"] = "${VAULT_KEY:?}"
+    owner.machine.put(COMPOSE_FILE, yaml.safe_dump(document))
+    owner.machine.exports = f"export VAULT_KEY={secrets.token_hex(8)}"
+    owner.deploy()
+    owner.note("app printenv VAULT_KEY")
+    owner.note("docker compose config | grep VAULT_KEY")
+
+
+def join_external_network(owner: Owner) -> None:
+    document = owner.machine.compose_file()
+    document["networks"] = {"lan": {"external": True}}
+    document["services"]["app"]["networks"] = {"default": {}, "lan": {"ipv4_address": "10.231.7.11"}}
+    owner.machine.put(COMPOSE_FILE, yaml.safe_dump(document))
+    owner.machine.run("docker network create --subnet 10.231.7.0/24 lan")
+    owner.deploy()
+    owner.note("docker inspect --format '{{.NetworkSettings.Networks.lan.IPAddress}}' shop-app-1")
+
+
+def add_other_database(owner: Owner) -> None:
+    """Deploy a PostgreSQL that haop does not archive."""
+    machine, document = owner.machine, owner.machine.compose_file()
+    machine.edit(f"{machine.haops_folder}/{CLUSTER}/haop.toml", r"^exclude = \[", 'exclude = ["image of stats", ')
+    owner.require("up --yes")
+    stats = {"image": POSTGRES["glibc"], "restart": "unless-stopped", "environment": {"POSTGRES_PASSWORD": "of-stats"}}
+    document["services"]["stats"] = {**stats, "volumes": ["stats:/var/lib/postgresql"]}
+    document["volumes"]["stats"] = {}
+    machine.put(COMPOSE_FILE, yaml.safe_dump(document))
+    owner.deploy()
+    psql = "docker exec shop-stats-1 psql -XAtq -U postgres"
+    machine.eventually("docker exec shop-stats-1 pg_isready -h 127.0.0.1")
+    machine.run(f"{psql} -c 'CREATE TABLE pages AS SELECT gen_random_uuid() AS id FROM generate_series(1, 1000)'")
+    # The snapshot of the deployment may precede the table, and the later ones within the hour share its dump.
+    owner.take_snapshot()
+    owner.note(f"{psql} -c 'SELECT md5(string_agg(id::text, chr(10) ORDER BY id)) FROM pages'")
 
 
 def empty_mount(owner: Owner, name: str) -> None:
@@ -186,6 +223,10 @@ OF_FILES = {
     "new-volume": partial(add_mount, source="avatars", name="avatars"),
     "new-bind": partial(add_mount, source="/srv/exports", name="exports"),
     "anonymous-volume": partial(add_mount, source=None, name="thumbnails"),
+    "dot-folder": partial(add_mount, source="~/.config/shop/drafts", name="drafts"),
+    "shell-variable": take_key_from_shell,
+    "external-network": join_external_network,
+    "other-database": add_other_database,
     "emptied-volume": partial(empty_mount, name="photos"),
     "emptied-folder": partial(empty_mount, name="invoices"),
     "replaced-volume": replace_volume,

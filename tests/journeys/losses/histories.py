@@ -41,6 +41,8 @@ def drawn(seed: int) -> History:
             needs_store = name in actions.REMOVALS or name == "killed-upload"
             step.insert(0, "slow-store" if needs_store else chance.choice([*actions.STORE_FAULTS]))
         steps.append(tuple(step))
+    if any("slow-store" in step for step in steps):  # An image would take an hour on that line.
+        values["image"] = "excluded"
     return History(seed, Stack(**values), tuple(steps))
 
 

@@ -1,6 +1,6 @@
 """What the application has acknowledged, and when. It is kept outside the hosts."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 FIRST_ROWS = 20_000
@@ -21,6 +21,15 @@ class Upload:
         return self.path.partition("/")[0]
 
 
+@dataclass(frozen=True, kw_only=True)
+class Fact:
+    """What a script has printed on the machine since a time, such as the value of a variable."""
+
+    script: str
+    output: str
+    at: float
+
+
 @dataclass(kw_only=True)
 class Ledger:
     """The number of a commit or a release is its index."""
@@ -28,7 +37,7 @@ class Ledger:
     commits: list[float] = field(default_factory=list)
     releases: list[float] = field(default_factory=list)
     uploads: list[Upload] = field(default_factory=list)
-    unsupported_mounts: set[str] = field(default_factory=set)  # the manual says that haop does not back these up
+    facts: list[Fact] = field(default_factory=list)
     # What was older is known to have reached the store: a later "no" does not take that back.
     rows_stored_until: float = 0
     files_stored_until: float = 0
@@ -37,10 +46,11 @@ class Ledger:
         for each in (each for each in self.uploads if each.mount == mount and not each.is_wiped):
             each.is_wiped, each.is_held = True, each.at <= self.files_stored_until
 
-    def go_on_with(self, commit: int, release: int, paths: Collection[str]) -> None:
+    def go_on_with(self, commit: int, release: int, paths: Collection[str], outputs: Mapping[str, str]) -> None:
         """Forget what a restore has not brought back."""
         del self.commits[commit + 1 :], self.releases[release + 1 :]
         self.uploads = [replace(each, is_wiped=False) for each in self.uploads if each.path in paths]
+        self.facts = [fact for fact in self.facts if outputs.get(fact.script) == fact.output]
 
     def lose_store(self) -> None:
         """Note that the store is another one, or has lost objects."""

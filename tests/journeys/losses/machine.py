@@ -32,11 +32,12 @@ class Machine:
         self.folder = self.haops_folder = FIRST_FOLDER
         self.kept_file = ""  # the recovery file that haop last told the owner to keep
         self.tracebacks: list[str] = []
+        self.exports = ""  # what the owner's shell has, and no file
 
     def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
         """Run a script in the stack's folder."""
         preamble = f"""
-            export HOME=/srv/owner; mkdir -p $HOME {self.folder}; cd {self.folder}
+            export HOME=/srv/owner; mkdir -p $HOME {self.folder}; cd {self.folder}; {self.exports}
             app() {{ docker exec shop-app-1 "$@"; }}
             sql() {{ app psql -XAtqw -v ON_ERROR_STOP=1 "${{@/#/--command=}}"; }}
         """

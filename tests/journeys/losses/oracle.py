@@ -50,6 +50,7 @@ class Restored:
     fetched: frozenset[str] = frozenset()  # the contents of all uploads on the host, after the printed commands
     release: int = -1
     takes_writes: bool = False
+    outputs: Mapping[str, str] = field(default_factory=dict)  # of the scripts of the ledger's facts
 
     @property
     def is_in_service(self) -> bool:
@@ -92,11 +93,10 @@ def violations(ledger: Ledger, promise: Promise, restored: Restored, *, is_final
     found += _of_rows(ledger, restored, rows_until)
     found += _of_files(ledger, promise, restored, files_until, is_final=is_final)
     found += _of_application(ledger, restored, rows_until, files_until)
-    if (
-        is_final
-        and restored.exit_code
-        and not any(_names(each, restored.remarks) for each in ledger.unsupported_mounts)
-    ):
+    for fact in ledger.facts:
+        if fact.at <= files_until and restored.outputs.get(fact.script) != fact.output:
+            found.append(f"other application: {fact.script} prints {restored.outputs.get(fact.script)!r}")
+    if is_final and restored.exit_code:
         found.append(f"incomplete: the restore exits with {restored.exit_code}: {restored.remarks}")
     return found
 
@@ -125,8 +125,7 @@ def _of_files(ledger: Ledger, promise: Promise, restored: Restored, until: float
         elif missed := [each for each in wiped if each.is_held and each.content not in restored.fetched]:
             yield f"lost files: the printed commands do not bring back {len(missed)} of the emptied {mount}"
         is_stored = is_final or any(each.at <= ledger.files_stored_until for each in others)
-        may_lack = mount in ledger.unsupported_mounts or not is_stored
-        if others and not (may_lack and _names(mount, [each for each in said if "was emptied" not in each])):
+        if others and (is_stored or not _names(mount, [each for each in said if "was emptied" not in each])):
             yield f"lost files: {len(others)} of {mount}"
 
 

@@ -6,7 +6,7 @@ import secrets
 import time
 
 from tests.journeys.losses import ledger, oracle, rescue
-from tests.journeys.losses.ledger import Ledger, Upload
+from tests.journeys.losses.ledger import Fact, Ledger, Upload
 from tests.journeys.losses.machine import CLUSTER, Machine
 from tests.journeys.losses.offsite import Offsite
 from tests.journeys.losses.oracle import Promise
@@ -43,6 +43,10 @@ class Owner:
         options = f"--offsite {self.store.url} --yes"
         if "HAOP_LOSSES_COMMIT" in os.environ:  # Before 0.7.0 these were no defaults.
             options += " --backup /srv/backups --backup-files"
+        else:  # The registry of each host has the database's image, which would take most of a history's time.
+            options += " --exclude 'image of db'" + (
+                " --exclude 'image of app'" if self.stack.image == "excluded" else ""
+            )
         done = machine.haop(f"{self.stack.step} db {options}", **self.store.variables)
         assert (done.returncode, bool(machine.kept_file)) == (0, True), done.stdout
         if self.stack.drill == "off" and "drill_every" in machine.run(f"cat {CLUSTER}/haop.toml"):  # not in 0.5.0
@@ -64,6 +68,13 @@ class Owner:
         """Build and start the next release."""
         self.machine.run(f"echo {len(self.ledger.releases)} >image/release; docker compose up --detach --build")
         self.ledger.releases.append(time.time())
+        if self.stack.image == "stored" and "HAOP_LOSSES_COMMIT" not in os.environ:
+            self.note("docker inspect --format '{{.Image}}' shop-app-1")  # Another build would have another ID.
+
+    def note(self, script: str) -> None:
+        """Record what a script prints now. It must print the same after a restore."""
+        others = [fact for fact in self.ledger.facts if fact.script != script]
+        self.ledger.facts = [*others, Fact(script=script, output=self.machine.run(script), at=time.time())]
 
     def take_snapshot(self) -> None:
         """Take the snapshot that the next hour would bring, without a backup of the database."""

@@ -1,6 +1,7 @@
 """The restore on an empty host, by an owner who has only the recovery file and haop's hints."""
 
 import re
+from collections.abc import Sequence
 
 from tests.journeys.losses.machine import Machine
 from tests.journeys.losses.oracle import Restored
@@ -14,7 +15,7 @@ _FILE_COMMAND = re.compile(r"""haop (restore file \S+ --to-time (?:"[^"]+"|[\w:+
 _SCANS = {"Seq Scan": "enable_indexscan", "Index Only Scan": "enable_seqscan"}
 
 
-def restore(machine: Machine, recovery_file: str, new_key: str = "") -> Restored:
+def restore(machine: Machine, recovery_file: str, new_key: str = "", scripts: Sequence[str] = ()) -> Restored:
     """Run the command that the file names, start the application, and read what is there.
 
     The owner enters `new_key` if the store refuses the file's key.
@@ -46,6 +47,7 @@ def restore(machine: Machine, recovery_file: str, new_key: str = "") -> Restored
         files=machine.uploads(),
         release=int(machine.attempt("app cat /release").stdout or -1),
         takes_writes=not machine.attempt("sql 'INSERT INTO visits DEFAULT VALUES'").returncode,
+        outputs={script: machine.attempt(script).stdout.strip() for script in scripts},
         fetched=fetch_files(machine, done.stdout),
     )
 

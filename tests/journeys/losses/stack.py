@@ -13,6 +13,7 @@ DIMENSIONS = {
     "data": ("own-volume", "shared-volume", "shared-folder"),  # a shared one has PGDATA beside uploads
     "after_loss": ("returns", "replaced"),  # the history goes on with the lost machine, or with the restored one
     "drill": ("off", "scheduled", "off"),  # the offsite drill costs a restore, and the answers must be true without it
+    "image": ("stored", "stored", "excluded"),  # of the application; an excluded one is built again
 }
 COMPOSE_FILE = "compose.yaml"
 FILES = "/files"  # the application has each mount of uploads in this folder, under the name by which haop knows it
@@ -28,6 +29,7 @@ class Stack:
     data: str
     after_loss: str
     drill: str
+    image: str
 
     def __str__(self) -> str:
         return ",".join(f"{name}={value}" for name, value in asdict(self).items())

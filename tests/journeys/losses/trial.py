@@ -70,7 +70,9 @@ class Trial:
             )
         if self._history.stack.after_loss == "replaced" and restored.is_in_service and not owner.violations:
             owner.machine = machine
-            owner.ledger.go_on_with(ledger.last_commit(restored.rows), restored.release, restored.files.keys())
+            owner.ledger.go_on_with(
+                ledger.last_commit(restored.rows), restored.release, restored.files.keys(), restored.outputs
+            )
         else:
             machine.host.power_off()
             owner.store.line.drop_connections()
@@ -88,7 +90,9 @@ class Trial:
         self._say(f"the machine is lost: {promise}")
         machine = self._empty_machine()
         new_key = self._owner.new_key if promise.denies_database else ""  # after a yes, the file alone must do
-        restored = rescue.restore(machine, self._owner.machine.kept_file, new_key)
+        restored = rescue.restore(
+            machine, self._owner.machine.kept_file, new_key, [fact.script for fact in self._owner.ledger.facts]
+        )
         self._owner.violations += oracle.violations(self._owner.ledger, promise, restored, is_final=is_final)
         return machine, restored
 

@@ -109,17 +109,18 @@ def test_stack_returns_with_its_networks_images_variables_and_other_databases(mo
         )
         in_redis(f"{name}-queue-1", "set", "job", "pending")
 
-        plan = stack.protect("--offsite", URL, "--backup-files", "--exclude", "image of db")
+        plan = stack.protect("--offsite", URL, "--backup-files")
         assert "image of wiki (" in plan
-        support.await_scheduled(stack, 1)
+        assert support.await_scheduled(stack, 1)[0]["problems"] == []
+        stack.docker("stop", stack.guard)  # It would take a snapshot of these changes.
         stack.docker("network", "connect", proxy, f"{name}-app-1")
         stack.docker("update", "--restart=unless-stopped", f"{name}-queue-1")
         assert sorted(drill(stack, code=3)["problems"]) == [
             f"a lost machine would get app with another Networks.{proxy}",
             "a lost machine would get queue with another HostConfig.RestartPolicy.Name",
         ]
+        stack.docker("start", stack.guard)
         stack.haop("backup")
-        assert drill(stack)["problems"] == []
 
         before, build = shown(stack, services, [lan, proxy]), stack.docker("exec", f"{name}-app-1", "cat", "/build")
         shutil.rmtree(home / ".config")

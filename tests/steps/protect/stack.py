@@ -76,6 +76,8 @@ class Stack:
     def protect(self, *options, code=0):
         """Protect the service; with the files only if the options ask for them."""
         declined = () if "--backup-files" in options or self.project.exists() else ("--no-backup-files",)
+        if "--backup-files" in options:  # That image would take longer than most tests.
+            options += ("--exclude", "image of db")
         return self.haop("protect", "db", "--backup", str(self.repository), "--yes", *declined, *options, code=code)
 
     def write(self):

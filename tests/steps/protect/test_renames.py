@@ -5,7 +5,7 @@ import time
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.backup.files.snapshots import restic, restored
+from tests.backup.files.snapshots import newest_paths, restored
 from tests.steps.protect.stack import DATA, plain, protected
 
 pytestmark = pytest.mark.timeout(900)
@@ -18,7 +18,7 @@ def move(stack, folder):
 
 
 def is_in_snapshot(stack, path):
-    return path in restic(stack, "ls", "latest") and not stack.docker("ps", "-qf", f"name={stack.project.name}-file")
+    return path in newest_paths(stack) and not stack.docker("ps", "-qf", f"name={stack.project.name}-file")
 
 
 def first_hint(stack, code):

@@ -1,6 +1,7 @@
 """Loads a dump into an empty volume, in a container of the recorded image that has no network."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+import tempfile
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Any
 
@@ -23,12 +24,14 @@ _SETTINGS = ("/etc", "/usr/local/etc", "/run/secrets")
 _KEPT_CONFIG = ("Cmd", "Entrypoint", "Env", "User", "WorkingDir", "StopSignal")
 _KEPT_HOST_CONFIG = ("ShmSize", "Ulimits", "GroupAdd", "Init", "UsernsMode")
 _START_SECONDS = _STOP_SECONDS = 600
+_STEADY_SECONDS = 30
+_FOR_DUMPS = "/var/tmp"  # noqa: S108 - it is on a disk, and in no build context
 
 
 def within(manifest: Manifest, path: str) -> list[str]:
     """Return the services with a dump whose mount lies in this path of the snapshot, or has that path."""
     dumps = ((service, dump) for service, dump in manifest.dumps.items() if dump.snapshot)
-    return [service for service, dump in dumps if is_in(dump.top, path) or is_in(path, dump.folder)]
+    return [service for service, dump in dumps if is_in(dump.folder, path) or is_in(path, dump.folder)]
 
 
 @contextmanager
@@ -56,7 +59,13 @@ def loaded(
         mounts = [*_mounts(docker, image, container, dump.target, files=files, renaming=renaming)]
         created = creation.create_container(docker, _request(name, image, container, mounts, repository.cluster_id))
         try:
-            _load(docker, created, repository, dump, report)
+            if user := container["Config"]["User"]:
+                _give_volumes(
+                    docker, image, created, user, [mount["Target"] for mount in mounts if "Source" not in mount]
+                )
+            server = Server(program=dump.kind, kind=dump.kind, container=created)
+            _start(docker, server, container)
+            _load(docker, server, repository, dump, report)
         except HaopError as error:
             raise HaopError(f"the dump of {service} cannot be loaded: {error.message}") from error
         with translate_errors(f"inspect {name}"):
@@ -64,18 +73,40 @@ def loaded(
         yield next(mount["Name"] for mount in mounted if mount["Destination"] == dump.target)
 
 
-def _load(
-    docker: Docker, container: str, repository: FileRepository, dump: Dump, report: Callable[[str], None]
-) -> None:
-    client, server = docker.client, Server(program=dump.kind, kind=dump.kind, container=container)
+def saved_as_file(repository: FileRepository, manifest: Manifest, service: str, report: Callable[[str], None]) -> str:
+    """Write the dump of a service into a new file that only this user can read, and return its path."""
+    with tempfile.NamedTemporaryFile(prefix=f"{service}-", suffix=".sql", dir=_FOR_DUMPS, delete=False) as file:
+        file.writelines(attachments.fetch(repository, manifest.dumps[service].snapshot, report))
+    return file.name
+
+
+def _give_volumes(docker: Docker, image: str, container: str, user: str, targets: Sequence[str]) -> None:
+    """Give the new volumes to the user of a container that does not start as root, as its own mounts were."""
+    host, argv = {"volumes_from": [container]}, ("chown", user, *targets)
+    with (
+        translate_errors("prepare its volume"),
+        temporary.container(docker.client, image, argv, host, user="0") as helper,
+    ):
+        temporary.run(docker.client, helper)  # If that has failed, the server says why it cannot start.
+
+
+def _start(docker: Docker, server: Server, recorded: Details) -> None:
+    client = docker.client
     with translate_errors("start a server for it"):
-        client.start(container)
-    server.await_start(docker, _START_SECONDS)
+        client.start(server.container)
+    # Only the temporary server of the official images can be told from the final one.
+    is_official = any(word.endswith("docker-entrypoint.sh") for word in recorded["Config"]["Entrypoint"] or ())
+    server.await_start(docker, _START_SECONDS, steady_seconds=0 if is_official else _STEADY_SECONDS)
     with translate_errors("inspect its server"):
-        if not client.inspect_container(container)["State"]["Running"]:
-            raise HaopError(
-                f"its server does not start: {client.logs(container, tail=1).decode(errors='replace').strip()}"
-            )
+        if not client.inspect_container(server.container)["State"]["Running"]:
+            last_line = client.logs(server.container, tail=1).decode(errors="replace").strip()
+            raise HaopError(f"its server does not start: {last_line}")
+
+
+def _load(
+    docker: Docker, server: Server, repository: FileRepository, dump: Dump, report: Callable[[str], None]
+) -> None:
+    client, container = docker.client, server.container
     with closing(attachments.fetch(repository, dump.snapshot, report)) as content:
         for _ in server.stream(docker, "load", content):
             pass
@@ -91,7 +122,12 @@ def _request(
     labels = {IDENTITY: cluster_id, INTERNAL: "true", **temporary.LABELS}
     config = {key: container["Config"].get(key) for key in _KEPT_CONFIG}
     host = {key: container["HostConfig"].get(key) for key in _KEPT_HOST_CONFIG}
-    host |= {"NetworkMode": "none", "Mounts": mounts, "Tmpfs": {_INIT_SCRIPTS: ""}, "SecurityOpt": ["label=disable"]}
+    host |= {
+        "NetworkMode": "none",
+        "Mounts": mounts,
+        "Tmpfs": {**(container["HostConfig"].get("Tmpfs") or {}), _INIT_SCRIPTS: ""},
+        "SecurityOpt": ["label=disable"],
+    }
     return {
         "Name": name,
         "Config": {**config, "Image": image, "Labels": labels, "Healthcheck": {"Test": ["NONE"]}},

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -23,6 +24,8 @@ _KINDS = {
     **dict.fromkeys(("redis-server", "valkey-server", "keydb-server"), REDIS),
     **dict.fromkeys(("mongod", "clickhouse-server", "influxd", "cockroach", "sqlservr", "arangod", "rethinkdb"), OTHER),
 }
+_END_OF_DUMP = {MYSQL: b"\n-- Dump completed", POSTGRES: b"\n-- PostgreSQL database cluster dump complete"}
+_ON_JAVA = re.compile(r"(^|/)(cassandra|neo4j)([:@]|$)")  # Their process does not tell.
 _INIT = {"docker-init", "tini", "dumb-init", "catatonit", "sh", "bash"}
 _SILENT_SECONDS = 900
 
@@ -46,15 +49,21 @@ class Server:
         argv = ("sh", "-c", "".join(script.read_text(encoding="utf-8") for script in scripts), self.program, command)
         # A load prints nothing while it builds an index, which may take hours.
         seconds = None if source else _SILENT_SECONDS
-        return streams.of_program(docker.client, self.container, argv, self.variables, source=source, seconds=seconds)
+        end = _END_OF_DUMP[self.kind] if command == "dump" else b""
+        return streams.of_program(
+            docker.client, self.container, argv, self.variables, source=source, last_words=end, seconds=seconds
+        )
 
-    def await_start(self, docker: Docker, seconds: float) -> None:
-        """Wait until the server takes logins, or its container has ended. The next command then says why."""
+    def await_start(self, docker: Docker, seconds: float, *, steady_seconds: float = 0) -> None:
+        """Wait until the server has taken logins for a while, or its container has ended. The next command says why."""
+        refused_at = time.monotonic()
 
         def has_started() -> bool:
+            nonlocal refused_at
             with suppress(HaopError):
                 self.run(docker, "ready")
-                return True
+                return time.monotonic() - refused_at >= steady_seconds
+            refused_at = time.monotonic()
             with engine.translate_errors(f"inspect the container of {self.program}"):
                 return not docker.client.inspect_container(self.container)["State"]["Running"]
 
@@ -64,7 +73,14 @@ class Server:
 
 def in_container(docker: Docker, container: Details) -> list[Server]:
     """Return the servers of a running container."""
-    return recognise(listing.processes(docker.client, container["Id"]), container)
+    processes = listing.processes(docker.client, container["Id"])
+    if (
+        not (servers := recognise(processes, container))
+        and not processes
+        and DATABASE_IMAGE.search(container["Config"]["Image"])
+    ):
+        raise HaopError("Docker does not list its processes")
+    return servers
 
 
 def recognise(processes: Sequence[str], container: Details) -> list[Server]:
@@ -87,6 +103,8 @@ def recognise(processes: Sequence[str], container: Details) -> list[Server]:
             kind = OTHER
         variables = _redis_variables(line, container) if kind == REDIS else {}
         servers[kind] = Server(program=program, kind=kind, container=container["Id"], variables=variables)
+    if named := _ON_JAVA.search(config["Image"]):
+        servers[OTHER] = Server(program=named[2], kind=OTHER, container=container["Id"])
     return [*servers.values()]
 
 

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import PurePosixPath
 
 from haop.application.declared import anonymous_name
@@ -12,7 +12,8 @@ from haop.backup.files.dumps import servers
 from haop.backup.files.dumps.servers import OTHER, Server
 from haop.backup.files.manifest import REDIS, Dump, Manifest, Mount
 from haop.backup.files.protocol import SnapshotsLost
-from haop.clients.docker import streams
+from haop.backup.files.records import Dumped
+from haop.clients.docker import listing, streams
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.model.text import one_line, shortened
@@ -21,43 +22,43 @@ _NEW_SECONDS, _START_SECONDS = 300, 90  # A deployment makes a snapshot due whil
 _COMMAND_SECONDS = 900
 
 
-@dataclass(frozen=True, slots=True)
-class Dumped:
-    """The dumps of a snapshot, and why a service has none; each by the service."""
-
-    dumps: Mapping[str, Dump] = field(default_factory=dict)
-    problems: Mapping[str, str] = field(default_factory=dict)
-
-
 def take(
     docker: Docker,
     manifest: Manifest,
     services: Collection[str],
     commands: Mapping[str, str],
     attachments: Attachments,
+    *,
+    shared: Dumped,
 ) -> Dumped:
-    """Dump the databases of these running services. `commands` has the owner's own command for a service."""
-    dumps, problems = {}, {}
+    """Dump the databases of these running services, unless `shared` has settled them.
+
+    `commands` has the owner's own command for a service. A failed dump is settled too, because it may have held a lock.
+    """
+    kept = shared.of({*services} & {*shared.settled})
+    dumps, problems, settled = {**kept.dumps}, {**kept.problems}, [*kept.settled]
     for service in services:
-        if not (container := manifest.docker.of_service(service)):
+        if service in settled or not (container := manifest.docker.of_service(service)):
             continue
+        is_new = time.time() - listing.started_at(docker.client, container["Id"]) < _NEW_SECONDS
         try:
             if service in commands:
                 attachments.report(f"run the command of {service}")
                 _run_command(docker, container, commands[service])
-                continue
-            is_new = time.time() - manifest.deployed_at.get(service, 0) < _NEW_SECONDS
-            for server in servers.in_container(docker, container) if _has_data(container, manifest) else ():
-                attachments.report(f"dump {service}")
-                if is_new and server.kind != OTHER:
-                    server.await_start(docker, _START_SECONDS)
-                if dump := _dump(docker, server, container, manifest, attachments):
-                    dumps[service] = dump
+            elif _has_data(container, manifest):
+                for server in servers.in_container(docker, container):
+                    attachments.report(f"dump {service}")
+                    if is_new and server.kind != OTHER:
+                        server.await_start(docker, _START_SECONDS)
+                    if dump := _dump(docker, server, container, manifest, attachments):
+                        dumps[service] = dump
         except SnapshotsLost:
             raise
         except HaopError as error:
             problems[service] = f"the database of {service} was read while in use: {shortened(one_line(error.message))}"
-    return Dumped(dumps, problems)
+        if service in dumps or not is_new:  # The server of a new container may be yet to start.
+            settled.append(service)
+    return Dumped(dumps, problems, tuple(settled))
 
 
 def _run_command(docker: Docker, container: Details, command: str) -> None:
@@ -77,7 +78,7 @@ def _dump(
     service, began = service_of(container), time.time()
     if server.kind == OTHER:
         raise HaopError(f"haop cannot dump its {server.program}; give it a command under [backup.before_snapshot]")
-    if not (paths := [*map(PurePosixPath, server.run(docker, "files").splitlines())]):
+    if not (paths := [*map(PurePosixPath, server.run(docker, "prepare").splitlines())]):
         return None
     around = (mount for mount in container["Mounts"] if paths[0].is_relative_to(mount["Destination"]))
     mounted = max(around, key=lambda mount: len(mount["Destination"]), default=None)

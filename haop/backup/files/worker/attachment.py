@@ -25,5 +25,7 @@ def fetch(repositories: Repositories, job: Fetch) -> bool:
     argv = ("restic", *backend.options, "dump", job.snapshot, ATTACHED_FILE)
     environment = {"TMPDIR": WORK, "RESTIC_CACHE_DIR": f"{WORK}/cache", **backend.environment}
     sys.stdout.buffer.writelines(programs.stream(argv, lambda _: None, environment=environment))
+    sys.stdout.buffer.write(job.end.encode())
     sys.stdout.buffer.flush()
+    sys.stdin.read()  # It ends if the reader is killed.
     return True

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.application import disk_space
-from haop.backup.files.protocol import CACHE, WORK, Snapshot
+from haop.backup.files.protocol import CACHE, DUMPED_FILES, WORK, Snapshot
 from haop.backup.files.worker.backend import Backend
 from haop.errors import CommandFailed, HaopError
 from haop.model.text import size
@@ -160,12 +160,13 @@ def _require_room(folder: Path | None) -> None:
 def _snapshot(entry: dict[str, Any]) -> Snapshot:
     summary = entry.get("summary") or {}
     began = datetime.fromisoformat(entry["time"]).timestamp()
+    tags = dict(tag.partition("=")[::2] for tag in entry.get("tags") or ())
     return Snapshot(
         id=entry["id"],
         began=began,
         ended=datetime.fromisoformat(summary["backup_end"]).timestamp() if "backup_end" in summary else began,
         cluster_id=entry.get("hostname", ""),
-        tags=dict(tag.partition("=")[::2] for tag in entry.get("tags") or ()),
-        files=summary.get("total_files_processed", 0),
+        tags=tags,
+        files=summary.get("total_files_processed", 0) + int(tags.get(DUMPED_FILES, 0)),
         bytes=summary.get("total_bytes_processed", 0),
     )

@@ -246,8 +246,10 @@ class _MountRestore:
 
 
 def _copy(source: str, target: Path) -> None:
+    """Copy what the target lacks. So the snapshot's settings win over those of a new server."""
     programs.run(
-        ("cp", "--archive", "--no-preserve=xattr", "--no-target-directory", "--", source, str(target)), timeout=None
+        ("cp", "--archive", "--no-preserve=xattr", "--update=none", "--no-target-directory", "--", source, str(target)),
+        timeout=None,
     )
 
 

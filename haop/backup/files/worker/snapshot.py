@@ -4,6 +4,7 @@ import glob
 import json
 import math
 import os
+import re
 import zlib
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
@@ -17,7 +18,17 @@ from haop.application.mount_names import is_anonymous
 from haop.backup.files import emptied
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
-from haop.backup.files.protocol import NEEDS, PREVIOUS, REPLACES, STAGING, ReadManifest, StructureCheck, Take, Taken
+from haop.backup.files.protocol import (
+    DUMPED_FILES,
+    NEEDS,
+    PREVIOUS,
+    REPLACES,
+    STAGING,
+    ReadManifest,
+    StructureCheck,
+    Take,
+    Taken,
+)
 from haop.backup.files.worker import inventory, listing, maintenance, sqlite_copy
 from haop.backup.files.worker.repositories import Repositories, remember_objects
 from haop.backup.files.worker.restic import Restic, literal
@@ -25,6 +36,7 @@ from haop.errors import HaopError
 
 _MOST_PROBLEMS, _MOST_UNREAD_FILES = 3, 100  # in the status, and in the manifest
 _MOST_ATTEMPTS = 3
+_SCRATCH = re.compile(r"/\.?(tmp|temp|cache|logs?|run|node_modules)(/| of )")
 
 
 def take(repositories: Repositories, job: Take) -> Taken:
@@ -42,6 +54,7 @@ def take(repositories: Repositories, job: Take) -> Taken:
     contents = [*_contents(job, found, skipped | excluded)]
     rewritten = [each.name for each in job.manifest.mounts if job.examined_at and found.has_only_new_files(each.path)]
     lost = emptied.since(job.contents, contents, job.missing, rewritten)
+    lost += emptied.of_databases(job.contents, contents, {*rewritten} & _dumped_mounts(job.manifest), lost)
     lacking = emptied.still_lacking([*job.emptied, *lost], contents)
     manifest = replace(
         job.manifest,
@@ -55,12 +68,10 @@ def take(repositories: Repositories, job: Take) -> Taken:
         docker=_with_removed_services(repositories, job),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
+    live = sum(found.count(dump.folder) for dump in manifest.dumps.values() if dump.snapshot)
+    tags = {**job.tags, NEEDS: "+".join(manifest.needed_snapshots), DUMPED_FILES: str(live or "")}
     options = (
-        *(
-            f"--tag={key}={value}"
-            for key, value in {**job.tags, NEEDS: "+".join(manifest.needed_snapshots)}.items()
-            if value
-        ),
+        *(f"--tag={key}={value}" for key, value in tags.items() if value),
         *(f"--exclude={literal(each)}" for each in (*skipped, *found.devices)),
         *(f"--exclude={literal(top)}/{pattern}" for top, pattern in (*job.excluded, *manifest.live_files)),
     )
@@ -84,6 +95,10 @@ def take(repositories: Repositories, job: Take) -> Taken:
         began=datetime.fromisoformat(summary["backup_start"]).timestamp() if "backup_start" in summary else 0,
         check=check,
     )
+
+
+def _dumped_mounts(manifest: Manifest) -> set[str]:
+    return {manifest.mount_of(dump.top).name for dump in manifest.dumps.values() if dump.snapshot}
 
 
 def _with_removed_services(repositories: Repositories, job: Take) -> DockerRecord:
@@ -129,7 +144,7 @@ def _unread_files(errors: Sequence[str]) -> list[str]:
 
 def _contents(job: Take, found: inventory.Inventory, skipped: Collection[str]) -> Iterator[Contents]:
     for mount in job.manifest.mounts:
-        if is_anonymous(mount.location) and not mount.is_data:
+        if is_anonymous(mount.location) and (not mount.is_data or _SCRATCH.search(mount.name)):
             continue  # `docker compose down` empties such a cache, and its owner expects that.
         files = 1 if Path(mount.path).is_file() else found.count(mount.path)
         few = (

@@ -1,8 +1,8 @@
 # shellcheck shell=sh
 # This precedes the script of each kind of server, which runs in the server's own container with one of these commands:
 #   ready   succeeds once the server takes logins, and is not the temporary one of an image's first start
-#   files   prints the live files that a dump replaces, and nothing if the server needs no dump
-#   dump    writes the dump to the standard output
+#   prepare prints the live files that a dump replaces, and nothing if the server needs no dump; Redis also saves
+#   dump    writes the dump to the standard output, and then waits for the end of the standard input
 #   load    reads a dump from the standard input, into a new server
 set -eu
 

@@ -21,6 +21,16 @@ log_in root "$(secret MARIADB_ROOT_PASSWORD)" || log_in root "$(secret MYSQL_ROO
 own="NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
 directory=$(query 'SELECT @@datadir')
 
+# The image creates one database and its user again, but no other account.
+is_all_of_user() {
+    folders=$(find "$directory" -mindepth 1 -maxdepth 1 -type d | grep -cvE '/(mysql|sys|performance_schema|lost\+found|[#.].*)$')
+    definers=$(query "SELECT definer FROM information_schema.views WHERE table_schema $own
+        UNION SELECT definer FROM information_schema.triggers WHERE trigger_schema $own
+        UNION SELECT definer FROM information_schema.routines WHERE routine_schema $own
+        UNION SELECT definer FROM information_schema.events" | sed 's/@.*//' | grep -vxF "$user")
+    [ "$folders" = 1 ] && [ -z "$definers" ] && ! grep -rqsiE '(create +user|grant) ' /docker-entrypoint-initdb.d
+}
+
 dump() {
     set -- --user="$user" --routines --events --triggers --hex-blob --no-tablespaces --skip-dump-date \
         --default-character-set=utf8mb4 --max-allowed-packet=1G
@@ -29,14 +39,14 @@ dump() {
         set -- "$@" --all-databases
         lock=--lock-all-tables
     else
-        databases=$(query "SELECT schema_name FROM information_schema.schemata WHERE schema_name $own")
-        folders=$(find "$directory" -mindepth 1 -maxdepth 1 -type d | grep -cvE '/(mysql|sys|performance_schema|lost\+found|[#.].*)$')
-        [ "$(echo "$databases" | wc -l)" = 1 ] && [ "$folders" = 1 ] || fail "$user does not see all databases, and root cannot log in"
-        set -- "$@" --databases "$databases"
+        database=$(query "SELECT schema_name FROM information_schema.schemata WHERE schema_name $own")
+        is_all_of_user || fail "root cannot log in, and a dump by $user would lack other databases or accounts"
+        set -- "$@" --databases "$database"
         lock=--lock-tables
     fi
     if [ "$(query "SELECT count(*) FROM information_schema.tables WHERE table_schema $own AND engine <> 'InnoDB'")" = 0 ]; then
-        exec "$dumper" "$@" --single-transaction
+        "$dumper" "$@" --single-transaction
+        return
     fi
     # A transaction covers only InnoDB. The file keeps a slow upload from prolonging the lock.
     file=$(mktemp)
@@ -67,7 +77,10 @@ load() {
 
 case $1 in
     ready) [ "$(query 'SELECT @@skip_networking')" = 0 ] ;;
-    files) echo "${directory%/}/*" ;;
-    dump) dump ;;
+    prepare) echo "${directory%/}/*" ;;
+    dump)
+        dump < /dev/null
+        cat > /dev/null
+        ;;
     load) load ;;
 esac

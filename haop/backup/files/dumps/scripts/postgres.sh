@@ -6,18 +6,32 @@ export PGUSER="${PGUSER:-postgres}" PGPASSWORD PGCONNECT_TIMEOUT=10
 
 query() { psql -X --no-password --dbname=template1 --tuples-only --no-align --command="$1"; }
 
-# The image has created the first database and its owner, and the dump creates both again.
+# The settings and keys in the data directory stay in the snapshot, because no dump has them.
+prepare() {
+    directory=$(query "SELECT current_setting('data_directory') WHERE NOT pg_is_in_recovery()")
+    [ "$directory" ] || return 0
+    if [ -L "$directory/pg_wal" ] || [ "$(query 'SELECT count(*) FROM pg_tablespace')" != 2 ]; then
+        fail 'it has its WAL or a tablespace outside of its data directory'
+    fi
+    for path in "$directory/base" "$directory/global" "$directory/PG_VERSION" "$directory/postmaster.*" "$directory"/pg_*/; do
+        echo "${path%/}"
+    done
+}
+
+# The image has created roles and databases, and the dump creates them again.
 load() {
-    database=$(secret POSTGRES_DB)
-    if [ "${database:-$PGUSER}" != postgres ]; then dropdb --no-password --if-exists -- "${database:-$PGUSER}"; fi
+    echo "SELECT format('DROP DATABASE %I', datname) FROM pg_database WHERE datname <> 'postgres' AND NOT datistemplate \\gexec" |
+        psql -X --no-password --quiet --dbname=postgres --set=ON_ERROR_STOP=1
+    existing=$(query "SELECT format('/^CREATE ROLE %I;\$/d', rolname) FROM pg_roles")
     # The roles precede the databases, whose rows may have any text.
-    LC_ALL=C sed "1,/^.connect /{/^CREATE ROLE \"\{0,1\}$PGUSER\"\{0,1\};\$/d;}" |
-        psql -X --no-password --quiet --dbname=postgres --set=ON_ERROR_STOP=1 --output=/dev/null
+    LC_ALL=C sed "1,/^.connect /{
+$existing
+}" | psql -X --no-password --quiet --dbname=postgres --set=ON_ERROR_STOP=1 --output=/dev/null
 }
 
 case $1 in
     ready) [ -n "$(query 'SHOW listen_addresses')" ] ;;
-    files) query "SELECT current_setting('data_directory') || '/*' WHERE NOT pg_is_in_recovery()" ;;
-    dump) exec pg_dumpall --no-password --lock-wait-timeout=60s ;;
+    prepare) prepare ;;
+    dump) pg_dumpall --no-password --lock-wait-timeout=60s < /dev/null && cat > /dev/null ;;
     load) load ;;
 esac

@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # Redis and its forks; see common.sh. Their dump is their own RDB file, which they replace in one step.
-# So `files` renews that file. If an append-only file exists, it prints the RDB file, and then the append-only ones.
+# So `prepare` renews that file. If an append-only file exists, it prints the RDB file, and then the append-only ones.
 SAVE_SECONDS=600
 
 client=$(command -v redis-cli || command -v valkey-cli || command -v keydb-cli) || fail 'its image has no client'
@@ -30,7 +30,7 @@ save() {
     done
 }
 
-files() {
+prepare() {
     directory=$(setting dir)
     [ "$directory" ] || fail 'the server refuses CONFIG GET'
     rdb=$directory/$(setting dbfilename)
@@ -46,5 +46,5 @@ files() {
 
 case $1 in
     ready) ;;
-    files) files ;;
+    prepare) prepare ;;
 esac
