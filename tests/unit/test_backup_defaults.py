@@ -30,7 +30,7 @@ SERVICE, LONE = 'container = {project = "shop", service = "db"}', 'container = {
         (SERVICE, "", "", ["files", "drill"]),
         (SERVICE, "files = false", 'drill_every = "0s"', []),
         (SERVICE, "files = true", 'drill_every = "7d"', []),
-        (LONE, "", "", ["drill"]),
+        (LONE, "", "", ["files", "drill"]),
     ],
 )
 def test_only_a_missing_key_that_can_work_is_undecided(container, backup, offsite, undecided):

@@ -228,6 +228,7 @@ def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_pa
         chosen=chosen,
         manifest=MANIFEST,
         place=Place(mount, f"{mount.location}.restored", {}),
+        site=None,
         is_beside=is_beside,
     )
     assert step in str(planned.run(Preflight(Kind.FILE, Person()), NO_PROGRESS).next)
