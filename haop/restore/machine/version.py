@@ -100,13 +100,13 @@ def start(project: ComposeProject, manifest: Manifest, progress: Progress) -> No
         is_pullable = not any(details["Config"]["Image"].startswith("sha256:") for details in present.values())
         if declared and is_pullable:
             compose_project.start(project, *declared, keeps_images=True, keeps_containers=True)
-        rest = {*_ran(manifest), *declared} - {*manifest.databases, *(declared if is_pullable else ())}
+        rest = {*recorded_services(manifest), *declared} - {*manifest.databases, *(declared if is_pullable else ())}
         recreation.start(docker, containers.all_of_project(docker, project.name), rest, besides=manifest.databases)
 
 
 def require_running(project: ComposeProject, manifest: Manifest, progress: Progress) -> list[str]:
     """Observe the services that `start` has started. Return the others."""
-    declared, ran = _to_start(project, manifest), _ran(manifest)
+    declared, ran = _to_start(project, manifest), recorded_services(manifest)
     if names := {*declared, *ran}:
         # A job such as a migration may have been running, and ends by itself.
         servers = [name for name in ran if declared.get(name, {}).keys() & {"ports", "expose", "healthcheck"}]
@@ -115,7 +115,7 @@ def require_running(project: ComposeProject, manifest: Manifest, progress: Progr
     return [name for name in usual if name not in {*names, manifest.database}]
 
 
-def _ran(manifest: Manifest) -> set[str]:
+def recorded_services(manifest: Manifest) -> set[str]:
     """Return the services to start without Compose: those that ran, or all of a stack without files that was down."""
     ran = {*manifest.running} - {*manifest.databases}
     if ran or manifest.has_compose_files:

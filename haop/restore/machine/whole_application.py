@@ -181,15 +181,7 @@ class ApplicationStart:
             checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             checks.missing(f"{done}, but the store does not say how the application connects")
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
-        override = application.override
-        command = start_command.command(override) if override else start_command.of_project(application.project)
-        if not (manifest := files.stored.manifest).has_compose_files:
-            ran = (
-                details
-                for details in manifest.docker.all_containers
-                if service_of(details) in manifest.running or not manifest.running
-            )
-            command = shlex.join(["docker", "start", *(details["Name"].lstrip("/") for details in ran)])
+        command = _start_command(application, files.stored.manifest)
         if not (self._is_started or self._fits()):
             checks.missing(f"{done}, but the application may not fit them, and was not started")
             return f"see to what is missing; then: {command}"
@@ -208,6 +200,17 @@ class ApplicationStart:
         else:
             checks.note("the application runs")
         return None
+
+
+def _start_command(application: Stack, manifest: Manifest) -> str:
+    """Return the shell command that starts the restored application."""
+    if manifest.has_compose_files:
+        override = application.override
+        return start_command.command(override) if override else start_command.of_project(application.project)
+    recorded, services = manifest.docker.all_containers, version.recorded_services(manifest)
+    return shlex.join(
+        ["docker", "start", *(details["Name"][1:] for details in recorded if service_of(details) in services)]
+    )
 
 
 def _as_deployed(planned: Plan, manifest: Manifest) -> StoredProject:
