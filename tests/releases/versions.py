@@ -177,8 +177,7 @@ def project_of(version: Version, runtime: str, postgres: int | None = None) -> I
         if runtime == "hosts":
             config = support.with_free_port_of_etcd(config)
             config = config.replace("lost_writes = 0", "lost_writes = 100")  # async, and Patroni salvages no WAL
-        if version is CURRENT:  # Its table has the default folder and schedule.
-            config = toml_text.without_table(config, "backup")
+        config = toml_text.without_table(config, "backup")  # From 0.7.0 on, it has the default folder and schedule.
         if version.name != FIRST:
             (folder / "backups").mkdir()
             config += f'\n[backup]\nrepository = "{folder / "backups"}"\ntimes = []\ntest_every = "0s"\n'
