@@ -9,6 +9,7 @@ from tests.journeys.twins.twin import Twin
 
 _OWN_DATABASE = r'(?s)-- Database "haop_maintenance" dump.*?-- PostgreSQL database dump complete'
 _OWN_ROLES = r"(?m)^((CREATE|ALTER|COMMENT ON) ROLE|GRANT \w+ TO) haop_.*"
+_NEW_IMAGE = "app got the image|gives app another image"
 
 
 class ProtectedTwin(Twin):
@@ -21,6 +22,7 @@ class ProtectedTwin(Twin):
         before = self.run(state)
         self.run("haop protect db --yes")
         assert self.run(state) == before
+        self._first_images = self._application_images()
 
     def await_protection(self) -> None:
         """Wait until the backup service has written the present WAL, and the repository has that segment."""
@@ -38,11 +40,26 @@ class ProtectedTwin(Twin):
             self.run("sql 'DROP TABLE orders'")
             self.restore_haops_folder()
             self.exceptions.append("haop restore cluster --to-time")
-            self.run(f"haop restore cluster --to-time '{moment}' --yes")
+            self._restore_to(moment)
         else:
             self.run("compose down --volumes; rm -rf pg; ./start.sh")
             assert self.rows() == []
             self.remedy(ProtectedDifference.OTHER_DATA, "restore cluster --latest")
+
+    def _restore_to(self, moment: str) -> None:
+        """A new image of the application may repeat its migration, so haop must name it, and nothing else."""
+        is_updated = self._application_images() != self._first_images
+        done = self.attempt(script := f"haop restore cluster --to-time '{moment}' --yes")
+        doubts = re.findall(r"(?m)^(?:missing|unknown): .*", done.stdout)
+        assert (done.returncode, bool(doubts)) == (3 if is_updated else 0, is_updated), self._failure(script, done)
+        assert all(re.search(_NEW_IMAGE, doubt) for doubt in doubts), self._failure(script, done)
+
+    def _application_images(self) -> list[str]:
+        """Return the ids of the image that runs, and of the one that the next `docker compose up` takes."""
+        return self.run("""
+            docker inspect --format '{{.Image}}' $project-app-1
+            docker image inspect --format '{{.Id}}' $(docker inspect --format '{{.Config.Image}}' $project-app-1)
+        """).split()
 
     def _prepare_remedy(self, difference: Row, command: str) -> int:
         """Wait until the guard has found the other data; `haop status` must then name the command."""
