@@ -29,7 +29,7 @@ SELECT pg_terminate_backend(pid)
 FROM (SELECT pid FROM pg_stat_activity UNION SELECT pid FROM pg_locks) AS processes
 LEFT JOIN pg_stat_activity USING (pid)
 WHERE coalesce(backend_type, 'client backend') = 'client backend' AND datname IS DISTINCT FROM %s
-    AND pid <> pg_backend_pid()
+    AND pid NOT IN (pg_backend_pid(), %s)
 """
 _RELOAD_SECONDS = 5.0
 
@@ -38,18 +38,18 @@ def are_closed(connection: BoundedConnection) -> bool:
     return connection.execute("SELECT current_setting(%s, true)", [_MARKER]).fetchone() == (_REASON,)
 
 
-def close(connection: BoundedConnection) -> None:
+def close(connection: BoundedConnection, *, spared: BoundedConnection) -> None:
     """Close a running node, and end its clients' sessions: those of a standby could write after its promotion."""
     _edit(connection, CLOSE_SCRIPT)
     wait_until(
         lambda: are_closed(connection), deadline=_RELOAD_SECONDS, pause=0.002, waiting_for="the node to refuse logins"
     )
-    end_sessions(connection)
+    end_sessions(connection, spared=spared)
 
 
-def end_sessions(connection: BoundedConnection) -> None:
-    """End the sessions of all clients that are not in haop's own database."""
-    connection.execute(_END_SESSIONS, [maintenance.DATABASE])
+def end_sessions(connection: BoundedConnection, *, spared: BoundedConnection | None = None) -> None:
+    """End the sessions of all clients that are not in haop's own database, except these two."""
+    connection.execute(_END_SESSIONS, [maintenance.DATABASE, (spared or connection).info.backend_pid])
 
 
 def reopen(connection: BoundedConnection) -> None:

@@ -300,7 +300,7 @@ class Failover:
             # An earlier failover may have left its skip undone.
             skips_ids = unskipped_ids.require(project) if loss else unskipped_ids.is_due(project)
             if skips_ids:
-                ids.close_standby(self._members, planned.node)
+                ids.close_standby(self._members, planned.node, standby)
             self._members.promote(standby, status, planned.node, self._note)
             if skips_ids:
                 done = self._with_skip_result(done, ids.skip_ahead(self._members, planned.node))

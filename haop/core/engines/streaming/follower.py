@@ -76,7 +76,7 @@ def promote(members: Members, *, is_lossless: bool) -> None:
         if whole.sync_strict:
             replication.set_synchronous(connection, [each.name for each in whole.nodes[1:]])
         if unskipped_ids.is_due(members.project):
-            ids.close_standby(members, name)
+            ids.close_standby(members, name, connection)
         members.promote(connection, status, name, ignore_event)
 
 

@@ -27,10 +27,14 @@ _ANSWER_SECONDS = _SKIP_SECONDS + 5
 _NOT_CLOSED = "clients may write before the ids are skipped ahead"
 
 
-def close_standby(nodes: Nodes, name: str) -> None:
-    """Keep the clients out of a standby that is about to be promoted. A failure does not prevent the promotion."""
+def close_standby(nodes: Nodes, name: str, promoter: BoundedConnection) -> None:
+    """Keep the clients out of a standby that is about to be promoted. A failure does not prevent the promotion.
+
+    The session `promoter` stays. It is outside haop's own database if it has logged in with a certificate, or if the
+    server lacks that database.
+    """
     with tolerated(_NOT_CLOSED), _session(nodes, name) as connection:
-        logins.close(connection)
+        logins.close(connection, spared=promoter)
 
 
 def close_stopped(nodes: Nodes, name: str) -> None:
