@@ -18,7 +18,7 @@ class Row:
     code: int = 0
     states: tuple[str, ...] = STATES
     runtimes: tuple[str, ...] = (*ONE_MACHINE, "hosts")
-    may_write: str = ""  # a pattern of paths
+    may_write: tuple[str, ...] = ()  # patterns of paths
     without_primary: bool = False  # the primary is killed first
     stops_servers: bool = False
     applies_folder: bool = False
@@ -34,7 +34,7 @@ OPENS_NO_PROJECT = {
 # These write nothing.
 LOOKING = (
     Row("status --json", ('"durability": "sync"',), runtimes=ONE_MACHINE),
-    Row("status --json", ('"durability": "sync"',), runtimes=("hosts",), may_write="*/.haop/losses*"),
+    Row("status --json", ('"durability": "sync"',), runtimes=("hosts",), may_write=("*/.haop/losses*",)),
     Row("version"),
     Row("explain no-primary"),
     Row("check"),
@@ -61,14 +61,14 @@ LOOKING = (
     Row("failover --dry-run", ("haop switchover",), code=2),
     Row("rejoin {standby} --dry-run"),
     Row("rebuild {standby} --dry-run"),
-    Row("restore cluster --latest --dry-run"),
-    Row("restore cluster --latest --dry-run"),
+    # It recovers a temporary copy if settings were edited after the last commit. That job needs a lock and a login.
+    Row("restore cluster --latest --dry-run", may_write=("*/backup/restore.lock", "*/backup/secrets/passfile")),
     Row("restore file uploads --dry-run", ("no snapshot",), code=2),
     Row("restore machine --production --dry-run", ("is production already",)),
     Row("undo 0/1 --dry-run", code=2),
     Row("restore rows nothing --where id=1 --dry-run", code=2),
     # The script that examines a node takes a lock beside its data.
-    Row("upgrade --check", runtimes=("local",), may_write="*/local/*/upgrade.lock"),
+    Row("upgrade --check", runtimes=("local",), may_write=("*/local/*/upgrade.lock",)),
     Row("promote --dry-run", ("follows no other machine",), code=2),
     Row("init", ("nothing changed",), states=VALID),
     Row("doctor", states=(COPIED,)),

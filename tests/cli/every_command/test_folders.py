@@ -120,7 +120,8 @@ def look(shop: Shop, row: Row, state: str, folder, names) -> Iterator[str]:
     places = {folder, shop.root, shop.records}
     before = snapshots.take(*places)
     done = run(row.line, folder, names)
-    written = [path for path in snapshots.changed(before, snapshots.take(*places)) if not fnmatch(path, row.may_write)]
+    changed = snapshots.changed(before, snapshots.take(*places))
+    written = [path for path in changed if not any(fnmatch(path, pattern) for pattern in row.may_write)]
     if row.line == "status --json":
         yield from wrong_note(done, state)
     if written:
