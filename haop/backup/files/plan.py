@@ -49,9 +49,11 @@ class FilesPlan:
         yield from (f"not backed up: {entry} ({EXCLUDED})" for entry in self.exclude)
         if files := [f"{name}/{path}" for name, each in self.sizes.items() for path in each.sqlite_files]:
             yield f"SQLite makes a consistent copy of: {abridged_list(files, len(files))}"
+        if names := ", ".join(name for name, each in self.sizes.items() if each.has_database):
+            yield f"other databases, which are dumped if they are MySQL, MariaDB, PostgreSQL or Redis: {names}"
         if self.image_bytes:
             names = ", ".join(f"{name} ({size(count)})" for name, count in self.image_bytes.items())
-            yield f"once, and smaller when compressed: {names}"
+            yield f"stored once, and compressed: {names}"
         if not selection.manifest.has_compose_files:
             names = ", ".join(selection.services)
             yield f"this disk has no Compose files of {names}, so they come back as Docker shows them"

@@ -38,7 +38,7 @@ def stack():
 def test_plan_names_each_mount_and_status_shows_the_age(stack):
     for line in (". (the Compose folder): ", "uploads: ", "licence.key: one file", "/etc/localtime (a system path)"):
         assert line in stack.plan
-    assert re.search(r"(?m)may be inconsistent: \S+/outside/media$", stack.plan)
+    assert re.search(r"(?m)PostgreSQL or Redis: \S+/outside/media$", stack.plan)
     at = re.search(r"files +as of (.*), .* ago", stack.haop("status"))[1]
     assert f"the newest snapshot is of {at}" in stack.haop("backup", "list")
     assert f"the snapshot of {at}" in stack.haop("restore", "file", "compose.yaml", "--latest", "--dry-run")
