@@ -106,7 +106,7 @@ def test_lost_machine_does_not_start_the_image_that_has_migrated():
         declare(stack, f"{stack.name}-web")
         stack.images = [build(stack, 1)]
         stack.up()
-        stack.haop("protect", "db", "--backup-files", "--yes")
+        stack.haop("protect", "db", "--backup-files", "--exclude", "image of db", "--yes")
         stack.haop("restore-point", "first")  # it waits for a snapshot
         update_and_migrate(stack)
 

@@ -1,6 +1,8 @@
 """What `haop backup`, its subcommands, `haop restore-point` and `haop acknowledge` do with a stack's files."""
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from haop.backup.files import findings, mounts
@@ -9,7 +11,7 @@ from haop.backup.files.emptied import Contents
 from haop.backup.files.protocol import Repair, Taken
 from haop.backup.files.records import Status
 from haop.backup.files.status import StatusStore
-from haop.backup.files.task import Task
+from haop.backup.files.task import Report, Task
 from haop.errors import Degraded, HaopError
 from haop.model.text import size
 from haop.system.dialogue import Operator
@@ -28,7 +30,7 @@ def take_snapshot(
     try:
         before = task.status.read()
         repairs = full and bool(before.damage) and _drop_damaged_data(task, operator)
-        with operator.step("back up the application's files") as report:
+        with operator.step("back up the application's files") as report, _turn(task, report):
             taken = task.take_snapshot(databases, report, name=name, rereads=full, repairs=repairs, checks=not repairs)
         if repairs:
             _complete_repair(task, operator)
@@ -76,6 +78,17 @@ def acknowledge(store: StatusStore) -> tuple[Contents, ...]:
     if held:
         store.update(without_held)
     return held
+
+
+@contextmanager
+def _turn(task: Task, report: Report) -> Iterator[None]:
+    while True:
+        with task.turn() as is_free:
+            if is_free:
+                yield
+                return
+        report("wait for the snapshot that is being taken")
+        time.sleep(1)
 
 
 def _drop_damaged_data(task: Task, operator: Operator) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 from haop.application.mount_names import image_name
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Dump, Manifest
-from haop.core.state.record import Deleted, Record
+from haop.core.state.record import Deleted, Entry, Kind, Record
 from haop.model.application_report import Image
 
 
@@ -137,6 +137,11 @@ class Replacement:
         return ", ".join(sorted({*self.stopped.values()}))
 
 
+SNAPSHOT_LOCK = Entry(
+    "file-backup.lock",
+    about="Held during a snapshot of the application's files, so that no image is uploaded twice.",
+    kind=Kind.LOCK,
+)
 REPLACEMENT = Record(
     "file-replacement.json",
     Replacement,

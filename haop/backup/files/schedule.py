@@ -4,6 +4,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from haop.application.stack import Listed
 from haop.backup.files import changes
 from haop.backup.files.database_backups import DatabaseBackups, have_other_data
 from haop.backup.files.records import Status
@@ -26,6 +27,14 @@ def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
         return  # While this machine was off, another one has taken over, or the backup was turned off.
     containers = task.containers()
     task.status.update(lambda status: replace(status, new_mounts=task.new_mounts(status, containers)))
+    status, now = task.status.read(), time.time()
+    if due_jobs(task, status, versions(containers), now) or is_look_due(task, status, now) or status.is_paused:
+        with task.turn() as is_free:
+            if is_free:
+                _run(task, databases, containers)
+
+
+def _run(task: Task, databases: Sequence[DatabaseBackups], containers: Sequence[Listed]) -> None:
     due = due_jobs(task, task.status.read(), versions(containers), time.time())
     is_interim = SNAPSHOT not in due and is_look_due(task, task.status.read(), time.time()) and _has_changes(task)
     was_provisional = task.status.read().is_paused

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from haop.application import docker_record
 from haop.application.containers import settings_digest
@@ -37,12 +38,13 @@ from haop.backup.files.protocol import (
     Take,
     Taken,
 )
-from haop.backup.files.records import Dumped, Selection, Status
+from haop.backup.files.records import SNAPSHOT_LOCK, Dumped, Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
 from haop.backup.layout import PROVISIONAL
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.daemon import Docker
+from haop.core.project import locks
 from haop.errors import HaopError
 
 SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # The keys of `Status.problems`.
@@ -83,6 +85,16 @@ class Task:
     def containers(self) -> Sequence[Listed]:
         """List the stack's containers, the oldest first."""
         return self.stack.observe().containers
+
+    @contextmanager
+    def turn(self) -> Iterator[bool]:
+        """Yield whether no other process takes a snapshot, which consists of several jobs; then none begins one."""
+        if self.status.members:  # The timer shares no folder with the operator's commands.
+            yield True
+            return
+        folder = Path(self.status.folder)
+        with locks.locked(folder, SNAPSHOT_LOCK.path(folder), {}) as lock:
+            yield bool(lock)
 
     def take_snapshot(
         self,

@@ -185,7 +185,7 @@ def test_lost_machine_gets_the_uploads_in_the_databases_volume_and_the_last_depl
     def change(stack):
         describe(stack, stack.folder, mount)
         stack.up()
-        stack.haop(command, "db", "--backup-files", "--yes")
+        stack.haop(command, "db", "--backup-files", "--exclude", "image of db", "--yes")
         write(stack.volume() / "media/invoice.pdf", "paid")
         extra = {"services": {"app": {"volumes": ["scans:/scans"]}}, "volumes": {"scans": {}}}
         write(stack.folder / "production.yaml", json.dumps(extra))

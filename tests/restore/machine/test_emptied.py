@@ -21,7 +21,7 @@ def test_emptied_volume_folder_and_removed_volume_come_back_with_their_later_fil
         write(uploads(stack) / "secret.key", "the first")
         write(stack.folder / "state/2026/invoice.pdf", "paid")
         write(stack.volume(f"{stack.name}_avatars") / "me.png", "a face")
-        stack.haop("protect", "db", "--backup-files", "--yes")
+        stack.haop("protect", "db", "--backup-files", "--exclude", "image of db", "--yes")
         stack.haop("backup")
         stack.uploads = described(uploads(stack))
         for path in (*uploads(stack).iterdir(), stack.folder / "state/2026"):
@@ -53,7 +53,7 @@ def test_snapshots_go_on_after_a_restore_without_files_and_still_lead_to_those()
     def change(stack):
         add_application(stack)
         write(uploads(stack) / "me.png", "a face")
-        stack.haop("protect", "db", "--backup-files", "--yes")
+        stack.haop("protect", "db", "--backup-files", "--exclude", "image of db", "--yes")
 
     with lost_stack(["protect"], change) as lost, lost.new_folder() as new:
         restore(new, "--no-files", "--production")

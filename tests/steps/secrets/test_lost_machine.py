@@ -15,7 +15,7 @@ pytestmark = pytest.mark.timeout(1500)
 def lost():
     def change(stack):
         add_built_application(stack)
-        stack.haop("protect", "db", "--backup-files", "--yes")
+        stack.haop("protect", "db", "--backup-files", "--exclude", "image of db", "--yes")
 
     with lost_stack(["protect"], change) as made:
         docker("rmi", f"{made.stack.name}-app")
