@@ -51,7 +51,8 @@ def protect(journey):
     machine, check = journey.machine, journey.check
     started = check.sql("SELECT pg_postmaster_start_time()")
     with journey.step("protection", then=PROTECTED) as writers:
-        machine.run(f"haop protect db --yes --backup {check.repository} --offsite s3://{BUCKET}/shop")
+        options = f"--backup {check.repository} --offsite s3://{BUCKET}/shop"
+        machine.run(f"haop protect db --yes {options} --exclude 'image of db'")  # That image would take minutes.
         machine.append(f"{journey.cluster}/haop.toml", "[notify]")
         machine.append(f"{journey.cluster}/.env", f'NOTIFY_URLS="{check.receiver.url}"')
         machine.run("haop up")
