@@ -9,7 +9,7 @@ from typing import Any
 
 from haop.application.mount_names import is_anonymous
 
-type Details = Mapping[str, Any]  # of `docker inspect`
+Details = Mapping[str, Any]  # of `docker inspect`
 
 _COMPOSE = "com.docker.compose"
 # Docker assigns these fields itself, so a copy has other values. The same holds for a host name that is a short ID.

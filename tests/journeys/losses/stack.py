@@ -18,6 +18,7 @@ DIMENSIONS = {
 COMPOSE_FILE = "compose.yaml"
 FILES = "/files"  # the application has each mount of uploads in this folder, under the name by which haop knows it
 _IMAGES = {"17.10": POSTGRES["musl"], "17": SHIFTED_CLOCK, "18": POSTGRES["glibc"]}
+_SMALL = f"{POSTGRES['musl']}\nENTRYPOINT []"  # It has psql, and takes seconds to store.
 _SHARED = {"shared-volume": "common", "shared-folder": "/srv/common"}
 
 
@@ -60,5 +61,5 @@ class Stack:
         return {
             COMPOSE_FILE: yaml.safe_dump({"services": {"db": database, "app": application}, "volumes": volumes}),
             ".env": "PASSWORD=the-first-password\n",
-            "image/Dockerfile": f"FROM {APPLICATION}\nCOPY release /release\n",
+            "image/Dockerfile": f"FROM {_SMALL if self.image == 'stored' else APPLICATION}\nCOPY release /release\n",
         }
