@@ -111,7 +111,7 @@ class PathRestore:
 
     def lines(self) -> list[str]:
         """Return what the restore will do. Refuses a replacement under a container that haop cannot stop."""
-        dumps = [*choice.dump_ages(self.manifest, str(PurePosixPath(self.place.mount.path, self.place.only)))]
+        dumps = self._dump_ages()
         if not self.around:
             return [f"restore {self}", *dumps]
         place, services = self.place, ", ".join(self.around.users(self.place, self.manifest).services)
@@ -224,7 +224,10 @@ class PathRestore:
         if not (done.files or problems) and (fuller := self.chosen.fuller):
             hint = "look there: " + self._command(fuller.ended)
             yield Remark(Verdict.MISSING, f"{path} has no file in this snapshot; an earlier one is fuller", hint)
-        yield from (Remark(Verdict.NOTE, each) for each in self.chosen.uncertainties())
+        yield from (Remark(Verdict.NOTE, each) for each in (*self.chosen.uncertainties(), *self._dump_ages()))
+
+    def _dump_ages(self) -> list[str]:
+        return [*choice.dump_ages(self.manifest, str(PurePosixPath(self.place.mount.path, self.place.only)))]
 
 
 @contextmanager

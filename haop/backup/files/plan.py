@@ -50,7 +50,7 @@ class FilesPlan:
         if files := [f"{name}/{path}" for name, each in self.sizes.items() for path in each.sqlite_files]:
             yield f"SQLite makes a consistent copy of: {abridged_list(files, len(files))}"
         if names := ", ".join(name for name, each in self.sizes.items() if each.has_database):
-            yield f"other databases, which are dumped if they are MySQL, MariaDB, PostgreSQL or Redis: {names}"
+            yield f"other databases, dumped each hour if they are MySQL, MariaDB, PostgreSQL or Redis: {names}"
         if self.image_bytes:
             names = ", ".join(f"{name} ({size(count)})" for name, count in self.image_bytes.items())
             yield f"stored once, and compressed: {names}"

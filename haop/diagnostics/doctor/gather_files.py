@@ -9,7 +9,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation
-from haop.application.mount_names import excluded_in, is_excluded
+from haop.application.mount_names import excluded_in, image_name, is_excluded
 from haop.application.omissions import WITH_FILES
 from haop.application.override import Override
 from haop.application.override_record import override_of
@@ -31,7 +31,7 @@ def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:
     """Return the names of the mounts and excluded paths that no other machine has; a `Gap` if they are unknown."""
     try:
         if backs_up_offsite(project.spec) and (selection := SELECTION.read(project)):
-            return selection.manifest.left_out
+            return tuple(name for name in selection.manifest.left_out if not name.startswith(image_name("")))
         if not (override := override_of(project)):
             return Gap("haop does not know the application", applies=False)
         link, synced = link_of(project.spec), synced_mounts.read_if_enabled(project)

@@ -16,7 +16,7 @@ from haop.application.override import Override
 from haop.application.stack import Stack
 from haop.application.stack_record import stack_of
 from haop.backup.files import setup as file_backup
-from haop.backup.files.choice import moment
+from haop.backup.files.choice import dump_ages, moment
 from haop.backup.files.images import StoredImages
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import deployed_override
@@ -171,7 +171,7 @@ class ApplicationStart:
         """
         files, checks, operator = self._files, self._checks, self._operator
         done = "the database and the files are back"
-        for remark in files.stored.chosen.remarks():
+        for remark in (*files.stored.chosen.remarks(), *dump_ages(files.stored.manifest)):
             checks.note(remark)
         for doubt in (doubts := _doubts(files, self._begun)):
             checks.missing(doubt)

@@ -125,7 +125,7 @@ def test_stack_returns_with_its_networks_images_variables_and_other_databases(mo
         before, build = shown(stack, services, [lan, proxy]), stack.docker("exec", f"{name}-app-1", "cat", "/build")
         shutil.rmtree(home / ".config")
         with lost_and_restored(stack, store, monkeypatch, f"{name}-app") as (new, printed):
-            assert "the database of wiki comes from its dump of" in printed
+            assert printed.count("the database of wiki comes from its dump of") == 2  # In the plan, and in the outcome.
             assert shown(new, services, [lan, proxy]) == before
             new.docker("compose", "up", "--detach", "--force-recreate", "--no-deps", "app")
             seen = new.docker("exec", f"{name}-app-1", "sh", "-c", 'cat /build /cache/1 /uploads/*; echo " $VAULT_KEY"')

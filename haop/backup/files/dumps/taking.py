@@ -75,7 +75,7 @@ def _dump(
     docker: Docker, server: Server, container: Details, manifest: Manifest, attachments: Attachments
 ) -> Dump | None:
     """Return the dump of a server; None if its files need none, or the snapshot has no mount with them."""
-    service, began = service_of(container), time.time()
+    service = service_of(container)
     if server.kind == OTHER:
         raise HaopError(f"haop cannot dump its {server.program}; give it a command under [backup.before_snapshot]")
     if not (paths := [*map(PurePosixPath, server.run(docker, "prepare").splitlines())]):
@@ -88,11 +88,17 @@ def _dump(
     options = {own["Target"]: own.get("VolumeOptions") or {} for own in container["HostConfig"].get("Mounts") or ()}
     subpath = options.get(target, {}).get("Subpath", "")
     live = tuple(str(subpath / path.relative_to(target)) for path in paths)
-    dump = Dump(kind=server.kind, at=began, top=mount.path, target=target, subpath=subpath, live=live)
+    dump = Dump(kind=server.kind, at=time.time(), top=mount.path, target=target, subpath=subpath, live=live)
     if server.kind == REDIS:
         return replace(dump, rdb_file=live[0], live=live[1:])
-    snapshot, size = attachments.store(f"dump of {service}", server.stream(docker, "dump"))
-    return replace(dump, snapshot=snapshot, bytes=size)
+    begun = list[float]()  # The job that stores the dump may first wait for another one.
+
+    def content() -> Iterator[bytes]:
+        begun.append(time.time())
+        yield from server.stream(docker, "dump")
+
+    snapshot, size = attachments.store(f"dump of {service}", content())
+    return replace(dump, at=begun[0], snapshot=snapshot, bytes=size)
 
 
 def _has_data(container: Details, manifest: Manifest) -> bool:
