@@ -76,7 +76,8 @@ def dump_ages(manifest: Manifest, path: str = ROOT) -> Iterator[str]:
     for service, dump in manifest.dumps.items():
         if is_in(dump.folder, path) or is_in(path, dump.folder):
             age = elapsed_seconds(max(0, int(SYSTEM_CLOCK.now().timestamp() - dump.at)))
-            yield f"the database of {service} comes from its dump of {moment(dump.at)}, {age} ago, and lacks later writes"
+            when = f"{moment(dump.at)}, {age} ago"
+            yield f"the database of {service} comes from its dump of {when}, and lacks later writes"
 
 
 def of_cluster(snapshots: Sequence[Snapshot], cluster_id: str | None, begun: datetime | None) -> list[Snapshot]:
