@@ -59,7 +59,7 @@ def take_key_from_shell(owner: Owner) -> None:
     owner.machine.put(COMPOSE_FILE, yaml.safe_dump(document))
     owner.machine.exports = f"export VAULT_KEY={secrets.token_hex(8)}"
     owner.deploy()
-    owner.note("app printenv VAULT_KEY")
+    owner.note("app sh -c 'echo $VAULT_KEY'")
     owner.note("docker compose config | grep VAULT_KEY")
 
 

@@ -14,10 +14,8 @@ fail() {
 # Prints the first of these variables that is set. Images have three spellings for one that names a file.
 secret() {
     for name; do
-        if printenv "$name"; then return; fi
-        if file=$(printenv "${name}_FILE" || printenv "${name}__FILE" || printenv "FILE__$name"); then
-            cat "$file"
-            return
-        fi
+        eval "value=\${$name-} file=\${${name}_FILE-\${${name}__FILE-\${FILE__$name-}}}"
+        if [ "${value-}" ]; then printf '%s\n' "$value" && return; fi
+        if [ "${file-}" ]; then cat "$file" && return; fi
     done
 }
