@@ -1,0 +1,1 @@
+"""Public Compose stacks, with stand-ins for their applications."""
