@@ -218,7 +218,7 @@ def test_restore_of_earlier_rows_offers_the_files_of_then(monkeypatch):
 )
 def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_path, mount, is_beside, step):
     done = Mock(kept=(), has_other_name=False, files=3)
-    monkeypatch.setattr("haop.backup.files.restore.run", lambda *_: done)
+    monkeypatch.setattr("haop.backup.files.restore.run", lambda *_, **__: done)
     chosen = choice.Choice(Snapshot(id="1", began=1, ended=2, cluster_id="", files=3))
     planned = PathRestore(
         project=tmp_path,

@@ -52,7 +52,7 @@ def are_there(stack: Stack, repository: FileRepository, watch: Watch) -> bool:
         "-quit",
     )
     docker = Containers(repository.cluster, repository.cluster_id)
-    with closing(docker.client), suppress(HaopError):
+    with closing(docker.client), suppress(HaopError):  # The snapshot that follows reports it.
         if docker_record.digest(stack.observe().record(docker)) != watch.containers:
             return True
         # Docker would create a missing volume.

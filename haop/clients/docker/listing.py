@@ -32,7 +32,12 @@ def existing(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
 
 def of_service(client: docker.APIClient, project: str, service: str) -> Entry | None:
     """Return the newest existing container of a Compose service, except those of `docker compose run`; or None."""
-    listed = [entry for entry in services_of(client, project) if entry["Labels"][f"{_COMPOSE}.service"] == service]
+    if project.startswith("/"):
+        listed = [entry for entry in services_of(client, project) if entry["Labels"][f"{_COMPOSE}.service"] == service]
+    else:
+        labels = [f"{_COMPOSE}.{label}" for label in (f"project={project}", f"service={service}", "oneoff=False")]
+        with translate_errors("list containers"):
+            listed = client.containers(all=True, filters={"label": labels})
     return next(iter(existing(client, listed)), None)
 
 

@@ -60,7 +60,7 @@ class Server:
 
         def has_started() -> bool:
             nonlocal refused_at
-            with suppress(HaopError):
+            with suppress(HaopError):  # The next command reports a refusal that lasts.
                 self.run(docker, "ready")
                 return time.monotonic() - refused_at >= steady_seconds
             refused_at = time.monotonic()
