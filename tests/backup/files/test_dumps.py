@@ -98,7 +98,7 @@ def test_server_of_another_user_that_starts_late_is_dumped_and_its_emptied_folde
     data.mkdir()
     os.chown(data, 1234, 1234)
     wiki = {**MARIADB, "user": "1234:1234", "volumes": ["../mysql:/var/lib/mysql"], "command": "--pid-file=/tmp/pid"}
-    deploy(folder, project, {"wiki": {**wiki, "tmpfs": ["/run/mysqld:mode=1777"]}})
+    deploy(folder, project, {"wiki": wiki})
     container, task = f"{project.name}-wiki-1", task_for(folder, Stack(project), **without_images("wiki"))
     in_mariadb(container, LEDGER.format(engine="InnoDB") + "; INSERT INTO credit (amount) VALUES (0)")
     docker("stop", container)

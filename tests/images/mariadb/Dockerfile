@@ -11,7 +11,8 @@ RUN set -eu; \
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends mariadb-server; \
     rm -rf /var/lib/apt/lists/* /var/lib/mysql /var/lib/mariadb /etc/mysql/mariadb.conf.d/*; \
     printf '[mariadbd]\ndatadir=/var/lib/mysql\nskip-name-resolve\ninnodb-log-file-size=8M\n' > /etc/mysql/mariadb.conf.d/50-server.cnf; \
-    install -d -o mysql -g mysql /var/lib/mysql /run/mysqld; \
+    install -d -o mysql -g mysql /var/lib/mysql; \
+    install -d -o mysql -g mysql -m 1777 /run/mysqld; \
     mkdir /docker-entrypoint-initdb.d
 
 COPY docker-entrypoint.sh /usr/local/bin/
