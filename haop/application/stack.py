@@ -41,6 +41,12 @@ class ObservedStack:
     """The containers of a stack at one moment, the oldest first."""
 
     containers: Sequence[Listed]
+    adopted: Sequence[Listed] = ()  # haop creates these, so only their image counts, which is that of the nodes.
+
+    @property
+    def image_users(self) -> tuple[Listed, ...]:
+        """The containers whose images a restore needs."""
+        return (*self.adopted, *self.containers)
 
     def record(self, docker: Docker) -> DockerRecord:
         """Inspect the containers, and their networks and volumes."""
@@ -58,7 +64,7 @@ class ObservedStack:
 
     def images(self, docker: Docker) -> dict[str, Image]:
         """Return the images by service, each under the name by which its container has asked for it."""
-        return {service_of(container): _image_of(docker, container) for container in self.containers}
+        return {service_of(container): _image_of(docker, container) for container in self.image_users}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +82,12 @@ class Stack:
         return tuple(database.service for database in self.databases)
 
     def observe(self) -> ObservedStack:
-        """Ask Docker for the containers, also the stopped ones. An adopted service is haop's, and is left out."""
+        """Ask Docker for the containers, also the stopped ones."""
         docker = Docker()
         with closing(docker.client):
-            newest_first = data_mounts.containers_of(docker, ComposeLocation.of(self.project))
-        return ObservedStack(
-            [listed for listed in reversed(newest_first) if ADOPTED_SERVICE_OF not in listed["Labels"]]
-        )
+            oldest_first = data_mounts.containers_of(docker, ComposeLocation.of(self.project))[::-1]
+        adopted = [listed for listed in oldest_first if ADOPTED_SERVICE_OF in listed["Labels"]]
+        return ObservedStack([listed for listed in oldest_first if listed not in adopted], adopted)
 
 
 def service_of(container: Listed) -> str:

@@ -84,7 +84,7 @@ def make(stack: Stack, repository: str, exclude: Sequence[str], image: str) -> F
 def _image_bytes(stack: Stack, exclude: Sequence[str]) -> dict[str, int]:
     """Return the size of each image, by the entry of `exclude` for the first service that runs it."""
     docker, by_id = Docker(), dict[str, str]()
-    for container in stack.observe().containers:
+    for container in stack.observe().image_users:
         if (name := image_name(service_of(container))) not in exclude:
             by_id.setdefault(container["ImageID"], name)
     return {name: image_archives.size(docker, id_) or 0 for id_, name in by_id.items()}

@@ -281,7 +281,8 @@ class Task:
         place, manifest, before = Attachments(self.repository, job.opening, report), job.manifest, self.status.read()
         is_interim = INTERIM in job.tags
         # A service without a container keeps its image, but that of a service which was dropped expires.
-        used = {service: image for service, image in manifest.images.items() if service in manifest.deployed_at}
+        services = {*manifest.deployed_at, *manifest.databases} - {*job.removed_services}
+        used = {service: image for service, image in manifest.images.items() if service in services}
         kept = {manifest.images[service].id for service in job.removed_services if service in manifest.images}
         known = {} if job.rereads else before.stored_images
         stored, image_problems = images.store(images.wanted(used, self.archive.exclude), known, place)

@@ -80,7 +80,8 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
     assert scratch.docker
     manifest, snapshot, exclude = stored.manifest, stored.chosen.snapshot, task.archive.exclude
     selection = task.latest(task.status.read())  # only for the paths that haop must not read, and the mounts' names
-    running = [each for each in task.containers() if each["State"] == "running"]
+    observed = task.stack.observe()
+    running = [each for each in observed.containers if each["State"] == "running"]
     record = ObservedStack(running).record(scratch.docker)
     uncovered = [*uncovered_mounts(running, manifest, selection, exclude)]
     others = {f"/others/{number}": each for number, each in enumerate(uncovered) if _exists(scratch, each.location)}
@@ -118,7 +119,7 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
         ),
         *_file_problems(found, manifest),
         *docker_record.differences(manifest.docker, record),
-        *missing_images(running, manifest, found.attachments, exclude),
+        *missing_images([*observed.adopted, *running], manifest, found.attachments, exclude),
         *other_files(running, manifest, compose_files, found.compose_files),
     ]
     lacks = [f"what is excluded: {', '.join(exclude)}"] if exclude else []

@@ -58,6 +58,9 @@ class Recreation:
         )
         names = {service: image.name for service, image in manifest.images.items()}
         names |= {name: keys.get("image") or f"{project.name}-{name}" for name, keys in services.items()}
+        for service in manifest.images.keys() & {*manifest.databases} - {*map(service_of, record.all_containers)}:
+            if "build" not in services.get(service, {}):  # The nodes of an adoption may have got another image.
+                names[service] = manifest.images[service].name
         has_moved = (project.name, project.folder) != (old, manifest.project["folder"])
         names_place = has_moved and any(
             _NAMES_PLACE.search(Path(file).read_bytes()) for file in filter(os.path.exists, project.files)

@@ -115,14 +115,12 @@ def _build_or_pull_image(cluster: Cluster, override: Override | None, progress: 
     containers, image = cluster.runtime.containers(project.spec.nodes[0].name), node_image(project.spec)
     if override and image.startswith("haop-adopted-") and not containers.has_image(image):
         application = relocation.after_rename(project.root, override).project
-        with progress.step(f"build {override.service}"):
-            compose_project.build(application, override.service)
-        containers.tag(
-            compose_project.service_config(application, override.service).get(
-                "image", f"{application.name}-{override.service}"
-            ),
-            image,
-        )
+        declared = compose_project.service_config(application, override.service)
+        name = declared.get("image", f"{application.name}-{override.service}")
+        if not containers.has_image(name):  # A restore has loaded the image that ran.
+            with progress.step(f"build {override.service}"):
+                compose_project.build(application, override.service)
+        containers.tag(name, image)
     pull_missing(containers, image, progress.step, project.spec.compose.platform)
 
 

@@ -1,5 +1,6 @@
 """The application comes back with its adopted database. The journeys also bring back a protected one."""
 
+import os
 import shutil
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -7,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.backup.files.application import add_application, described, fill, uploads, write
+from tests.core.compose.stacks import docker, try_docker
 from tests.restore.machine.machines import URL, lost_stack, restore
 
 pytestmark = pytest.mark.timeout(1200)
@@ -29,8 +31,15 @@ def lost():
         write(stack.folder / "src/manage.py", "version 2")
         stack.uploads = described(uploads(stack))
 
-    with lost_stack(["adopt"], change) as made:
-        yield made
+    image = f"dropped-postgres-{os.getpid()}:17"  # No registry has it, so only the backup can bring it back.
+    docker("commit", "--change=ENV DROPPED=yes", source := docker("create", "postgres:17").strip(), image)
+    docker("rm", "--volumes", source)
+    try:
+        with lost_stack(["adopt"], change, image=image) as made:
+            docker("rmi", image)
+            yield made
+    finally:
+        try_docker("rmi", image)
 
 
 @contextmanager
