@@ -24,6 +24,7 @@ from haop.model import saved_text
 _REFERENCE = re.compile(
     r"\$\$|\$(?P<plain>[A-Za-z_]\w*)|\$\{(?P<name>\w+)(?:(?P<operator>:?[-?+])(?P<argument>(?:[^{}]|\{[^{}]*\})*))?\}"
 )
+_PASSED_ON = re.compile(r"^[ \t]*([A-Za-z_]\w*)[ \t\r]*$", re.MULTILINE)  # A name alone takes the shell's value.
 _OF_MACHINE = {"PWD", "HOME", "COMPOSE_PROJECT_NAME"}  # Each machine has its own values.
 _CONFIG = {
     "image": "Image",
@@ -57,9 +58,12 @@ class _Use:
 def of_project(project: ComposeProject, record: DockerRecord) -> ShellVariables:
     """Return the variables that this machine's files of a project lack for the recorded containers."""
     site = ComposeLocation.of(project)
-    included = [site.locate(name) for name in input_files.find(project)[0] if name.endswith((".yml", ".yaml"))]
+    inputs = input_files.find(project)[0]
+    included = [site.locate(name) for name in inputs if name.endswith((".yml", ".yaml"))]
     compose_files = dict.fromkeys((*(path for path in included if path not in project.files), *project.files))
-    return find(_read(compose_files), _read(env_files(project)), record)
+    texts = {name: text for name in inputs for text in _read([site.locate(name)])}
+    service_files = {path: text for name, text in texts.items() for path in (os.path.normpath(name), site.locate(name))}
+    return find(_read(compose_files), _read(env_files(project)), record, service_files)
 
 
 def env_files(project: ComposeProject) -> Sequence[str]:
@@ -67,15 +71,23 @@ def env_files(project: ComposeProject) -> Sequence[str]:
     return project.env_files or [f"{project.folder}/.env"]
 
 
-def find(compose_texts: Iterable[str], env_texts: Iterable[str], record: DockerRecord) -> ShellVariables:
-    """Return the variables that these Compose files and `.env` files lack for the recorded containers. Pure."""
+def find(
+    compose_texts: Iterable[str],
+    env_texts: Iterable[str],
+    record: DockerRecord,
+    service_files: Mapping[str, str] = frozendict(),
+) -> ShellVariables:
+    """Return the variables that these Compose files and `.env` files lack for the recorded containers. Pure.
+
+    `service_files` has the text of each `env_file` of a service, by its normalised path in the Compose files.
+    """
     defined = dict[str, str]()
     for text in env_texts:
         raw = env_file.raw_values(text)
         for name, value in env_file.values(text).items():
             defined[name] = value if raw[name].startswith("'") else _rendered(value.replace("\\$", "$$"), defined)
     # A text with few variables leaves the least doubt, and its values then help with the others.
-    uses = sorted(_uses(compose_texts, record), key=lambda use: len(_names(use.template)))
+    uses = sorted(_uses(compose_texts, service_files, record), key=lambda use: len(_names(use.template)))
     settled = {name for use in uses if _fits(use, defined) for name in _names(use.template) & defined.keys()}
     values, unknown = dict[str, str](), set[str]()
     for use in uses:
@@ -168,7 +180,7 @@ def _solve(use: _Use, known: Mapping[str, str], free: set[str]) -> dict[str, str
     return None
 
 
-def _uses(compose_texts: Iterable[str], record: DockerRecord) -> Iterator[_Use]:
+def _uses(compose_texts: Iterable[str], service_files: Mapping[str, str], record: DockerRecord) -> Iterator[_Use]:
     leaves = dict[KeyPath, str]()
     for number, text in enumerate(compose_texts):
         with suppress(YamlError):  # Compose has read the files that matter.
@@ -178,6 +190,7 @@ def _uses(compose_texts: Iterable[str], record: DockerRecord) -> Iterator[_Use]:
                     ((*path[:3], number, *path[3:]) if path[2:3] in {("ports",), ("volumes",)} else path): leaf
                     for path, leaf in _leaves(document, ())
                 }
+    leaves = dict(_leaves_of_service_files(leaves, service_files)) | leaves  # `environment` wins over `env_file`.
     containers = {service_of(details): details for details in record.all_containers}
     for path, template in leaves.items():
         if not _names(template):
@@ -195,6 +208,21 @@ def _uses(compose_texts: Iterable[str], record: DockerRecord) -> Iterator[_Use]:
                 yield _Use(template, None)
             case _:
                 yield _Use(template, [])
+
+
+def _leaves_of_service_files(leaves: Mapping[KeyPath, str], texts: Mapping[str, str]) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the variables of each service's `env_file` as if they stood under its `environment`."""
+    for path, name in leaves.items():
+        if path[2:3] != ("env_file",) or leaves.get((*path[:-1], "format")) == "raw":
+            continue
+        text, templates = texts.get(os.path.normpath(name), ""), dict[str, str]()
+        raw = env_file.raw_values(text)
+        for key, value in env_file.values(text).items():
+            template = value.replace("$", "$$") if raw[key].startswith("'") else value.replace("\\$", "$$")
+            # A value may refer to an earlier one of its file.
+            templates[key] = _REFERENCE.sub(lambda use: templates.get(use["plain"] or use["name"], use[0]), template)  # noqa: B023 - it is called at once
+        templates |= {key: f"${{{key}-}}" for key in _PASSED_ON.findall(text)}
+        yield from (((*path[:2], "environment", key), template) for key, template in templates.items())
 
 
 def _leaves(node: Node, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:

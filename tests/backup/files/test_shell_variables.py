@@ -36,6 +36,7 @@ services:
     <<: *common
     command: [work, "--queue=${QUEUE}"]
     environment: [LISTED, "MODE=${MODE-quick}"]
+    env_file: [./worker.env]
     networks: [back]
 networks:
   back: {name: "${COMPOSE_PROJECT_NAME}-${NETWORK}"}
@@ -44,7 +45,7 @@ SHELL = {
     "SUITE": "trixie", "RESTART": "on-failure", "USER_ID": "1234", "GROUP_ID": "99", "TOKEN": "t0ken", "PORT": "18731",
     "TLS_PORT": "18732", "STATE": "state/a", "DOMAIN": "shop.example", "PASSWORD": "p@ss:/x", "PASSED_ON": "a # b",
     "KEY": "it's \"$5\" \\ a\nsecond line", "OVERRIDDEN": "of the shell", "QUEUE": "mail", "LISTED": "$HOME",
-    "MODE": "", "NETWORK": "inner",
+    "MODE": "", "NETWORK": "inner", "SALT": "s4lt", "NAMED": "by name",
 }  # fmt: skip
 
 
@@ -56,6 +57,7 @@ def create(folder, project, compose, shell):
 
 def test_empty_shell_gets_the_same_configuration_from_the_found_values(folder, project):
     env = write(folder / project.name / ".env", "IN_FILE=shop\nOVERRIDDEN=of the file\nDERIVED=${IN_FILE}-2\n")
+    write(env.with_name("worker.env"), "OWN=1\nHASH=${OWN}-${SALT}\nNAMED\nPRICE='$UNUSED'\nMODE=${UNUSED}\n")
     shell = {**SHELL, "UPLOADS": str(folder / "uploads")}
 
     found = create(folder, project, COMPOSE, shell)
