@@ -55,6 +55,9 @@ def test_mariadb_returns_as_of_one_instant_although_it_was_written(folder, proje
     container, task = f"{project.name}-wiki-1", task_for(folder, Stack(project), **without_images("wiki"))
     in_mariadb(container, "SELECT 1")
     docker("exec", "--detach", container, "sh", "-c", TRANSFERS)
+    settings = folder / project.name / "mysql/mysqld-auto.cnf"
+    if engine == "MyISAM":
+        settings.write_text("{}")  # MySQL writes that file for SET PERSIST.
 
     assert task.take_snapshot([], print).problems == ()
     docker("restart", container)
@@ -62,6 +65,7 @@ def test_mariadb_returns_as_of_one_instant_although_it_was_written(folder, proje
     assert replace_mount(folder, task, listed(task).snapshots[-1], ".") == ["wiki"]
 
     assert in_mariadb(container, BALANCE) == "0\t00FF270A"
+    assert settings.exists() == (engine == "MyISAM")
     docker("exec", container, *MARIADB["healthcheck"]["test"][1:])
 
 

@@ -75,9 +75,19 @@ load() {
     } | "$client" --user="$user" --binary-mode --max-allowed-packet=1G
 }
 
+# The settings of SET PERSIST stay in the snapshot, because no dump has them. A pattern cannot leave one name out.
+prepare() {
+    if [ ! -e "$directory/mysqld-auto.cnf" ]; then
+        echo "${directory%/}/*"
+        return
+    fi
+    find "${directory%/}" -mindepth 1 -maxdepth 1 ! -name mysqld-auto.cnf ! -name '*.[0-9]*'
+    echo "${directory%/}/*.[0-9]*" # The numbered logs come and go.
+}
+
 case $1 in
     ready) [ "$(query 'SELECT @@skip_networking')" = 0 ] ;;
-    prepare) echo "${directory%/}/*" ;;
+    prepare) prepare ;;
     dump)
         dump < /dev/null
         cat > /dev/null
