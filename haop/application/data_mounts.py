@@ -18,6 +18,7 @@ from haop.clients.docker.daemon import Docker
 
 SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")
+_POSTGRESQL_HOME = "/var/lib/postgresql"
 _MOST_LINKS = 40
 
 
@@ -55,7 +56,7 @@ def classify_mounts(
         source = limits.bound.get(site.locate(mount.source), mount.source)
         location = site.real(source)
         if reason := _omission_reason(mount, location, limits):
-            is_lost = reason == Omission.DATABASE_DATA and is_written(mount.name, declared)
+            is_lost = reason == Omission.DATABASE_DATA and _is_written_elsewhere(mount.name, declared)
             omitted[mount.name] = Omission.AMONG_DATA if is_lost else reason
         elif mount.source in sockets:
             omitted[mount.name] = Omission.DATABASE_SOCKET
@@ -80,12 +81,22 @@ def classify_mounts(
 
 def is_written(name: str, declared: DeclaredProject) -> bool:
     """Return whether a service other than the database may write to the mount of this name."""
-    return any(
-        os.path.normpath(volume["target"]) == mount.target and not volume.get("read_only")
+    return bool(_written_targets(name, declared))
+
+
+def _is_written_elsewhere(name: str, declared: DeclaredProject) -> bool:
+    """A helper that has the data where PostgreSQL has them, as to upgrade them, keeps no files of its own there."""
+    return not all(is_in(target, _POSTGRESQL_HOME) for target in _written_targets(name, declared))
+
+
+def _written_targets(name: str, declared: DeclaredProject) -> list[str]:
+    return [
+        mount.target
         for mount in declared.mounts
         if mount.name == name
         for volume in declared.services.get(mount.service, {}).get("volumes", ())
-    )
+        if os.path.normpath(volume["target"]) == mount.target and not volume.get("read_only")
+    ]
 
 
 def anonymous_volume_name(mount: Mapping[str, Any], container: Mapping[str, Any]) -> str:

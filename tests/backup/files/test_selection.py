@@ -121,6 +121,11 @@ def test_uploads_within_pgdata_are_named_as_left_out(tmp_path):
     assert (chosen.includes("shop_data"), chosen.manifest.left_out) == (False, ("data",))
 
 
+def test_helper_that_mounts_pgdata_where_postgresql_has_it_loses_no_files(tmp_path):
+    chosen = selected(tmp_path, container("holder", tmp_path / "1", f"shop_data:{DATA}"))
+    assert (chosen.includes("shop_data"), chosen.unsaved) == (False, {})
+
+
 def test_volume_that_only_the_database_mounts_is_no_omission_to_report(tmp_path):
     database = container("db", tmp_path / "1", f"shop_data:{DATA}", data=DataDirectory("shop_data", "18/docker"))
     assert selected(tmp_path, database).omitted == {"data": "the database's data"}
