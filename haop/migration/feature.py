@@ -22,6 +22,8 @@ class MigrationFeature(Feature):
             files.migrate(cluster)
             with tolerated("the applied configuration keeps keys of an earlier release"):
                 cluster = files.with_converted_configuration(cluster)
+        if cluster.project.spec.hosts and cluster.project.spec.hosts.allow is None:
+            cluster = files.with_allowed_networks(cluster)
         if cluster.project.spec.application.service:
             from haop.migration import servers
 

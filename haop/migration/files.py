@@ -8,11 +8,12 @@ import hashlib
 import json
 import logging
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from haop.core.cluster import Cluster
-from haop.core.project import CONFIG, Edit, Project, config_file, identity, placement
+from haop.core.project import CONFIG, Edit, Project, config_file, identity, loading, placement
 from haop.core.state import declarations
 from haop.core.state.record import Record
 from haop.core.state.records.configuration import ADOPTION
@@ -26,6 +27,7 @@ from haop.system import state_file
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
+_EVERY_NETWORK = ("0.0.0.0/0", "::/0")
 
 
 def migrate(cluster: Cluster) -> None:
@@ -74,6 +76,22 @@ def converted_configuration(text: str) -> str:
 def with_converted_configuration(cluster: Cluster) -> Cluster:
     """Return the cluster with today's keys in the text that it applies. The folder's file may be read-only."""
     return Cluster.of(replace(cluster.project, config=converted_configuration(cluster.project.config)))
+
+
+def with_allowed_networks(cluster: Cluster) -> Cluster:
+    """Return a cluster over hosts with the missing key `patroni.allow`, which admits no network.
+
+    Up to 0.6.0 a missing key has admitted every address. Such a cluster keeps that, because haop does not know where
+    its applications run.
+    """
+    from haop.core.project import toml_text  # noqa: PLC0415 - its library is slow, and rarely needed
+
+    running = loading.load(cluster.project.root)
+    has_run = running.is_applied or (DEPLOYED_HOSTS.read_if_intact(running) or DeployedHosts()).has_database
+    networks = [*_EVERY_NETWORK] if has_run and running.spec.hosts.allow is None else []
+    if networks:
+        _LOG.warning("every address may connect, as before; narrow allow under [patroni] in %s", CONFIG)
+    return cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table="patroni", values={"allow": networks})))
 
 
 def recover_adoption(cluster: Cluster) -> None:

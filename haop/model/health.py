@@ -300,7 +300,7 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
             effect = f"only {others} confirms commits, which is not a node: a failover would lose them"
         hint = only_up("start a standby")
         if spec.sync_strict:
-            hint += Hint("; to go on with one copy: remove sync_strict from haop.toml, then haop up", "up")
+            hint += Hint("; to go on with one copy: set sync_strict = false in haop.toml, then haop up", "up")
         yield Finding(
             code="sync-unsatisfied",
             severity=Severity.ERROR,

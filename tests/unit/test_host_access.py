@@ -1,22 +1,29 @@
 """pg_hba.conf, firewall rules and base images of a cluster over several hosts."""
 
 import json
+import re
 import tomllib
+from dataclasses import replace
 
 import pytest
 
-from haop.core.operations.init import InitOptions, specification
-from haop.core.project import rendering
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.operations.init import InitOptions, initialise, specification
+from haop.core.project import load_folder, rendering
 from haop.core.runtimes.compose.preflight import obstacle
 from haop.core.runtimes.hosts.ssh import is_direct, reverse_tunnel
 from haop.core.runtimes.hosts.stack import require_not_older
+from haop.core.state.records.runtimes import DEPLOYED_HOSTS, DeployedHosts
 from haop.diagnostics.doctor import gather_hosts
 from haop.errors import HaopError, Refused
+from haop.migration.feature import FEATURE as MIGRATION
 from haop.model import admission
 from haop.model.admission import Entry
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
+from haop.system.progress import NO_PROGRESS
 from tests.unit.samples.hosts import changed, document
 
 HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")
@@ -32,7 +39,7 @@ def spec(more=""):
     ("[patroni]\nallow = []", ("samehost", *HOSTS)),
     ('[patroni]\nallow = ["10.1.0.0/16", "10.0.0.1", "fd00::/8"]', ("samehost", *HOSTS, "10.1.0.0/16", "fd00::/8")),
 ])  # fmt: skip
-def test_only_a_file_without_allow_admits_every_address(more, networks):
+def test_only_an_applied_file_without_allow_admits_every_address(more, networks):
     assert admission.configured_networks(spec(more).hosts) == networks
 
 
@@ -45,6 +52,41 @@ def test_new_project_allows_no_other_network(tmp_path):
     wishes = InitOptions(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
     written = rendering.project_files(specification(tmp_path, wishes, "hosts"))["haop.toml"]
     assert tomllib.loads(written)["patroni"]["allow"] == []
+
+
+def remove_allow(folder):
+    """Create a project over hosts, and return it as it was before `allow` was removed from its haop.toml."""
+    options = InitOptions(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,127.0.0.1",))
+    before = initialise(folder, options).project
+    (folder / "haop.toml").write_text(re.sub(r"(?m)^allow = .*\n", "", before.config))
+    return before
+
+
+@pytest.mark.parametrize(("has_run", "allowed"), [(False, ()), (True, ("0.0.0.0/0", "::/0"))])
+def test_up_writes_a_missing_allow_which_is_open_only_if_it_was_so(tmp_path, has_run, allowed):
+    DEPLOYED_HOSTS.write(remove_allow(tmp_path / "shop"), DeployedHosts(has_database=has_run))
+    project = MIGRATION.adapt_configuration(Cluster.of(load_folder(tmp_path / "shop")), NO_PROGRESS).project
+    assert (project.spec.hosts.allow, len(project.edits)) == (allowed, 1)
+
+
+def test_removing_allow_does_not_open_a_cluster(tmp_path):
+    applied = remove_allow(tmp_path / "shop")
+    applied = replace(applied, is_applied=True, env=applied.text(".env"))
+    assert desired_configuration.read(applied).project.spec.hosts.allow == ()
+
+
+@pytest.mark.parametrize(("nodes", "written", "expected"), [
+    (2, {}, ("sync", False)),
+    (3, {}, ("sync", True)),
+    (3, {"sync_strict": False}, ("sync", False)),
+    (3, {"durability": "sync"}, ("sync", False)),
+    (3, {"durability": "async"}, ("async", False)),
+])  # fmt: skip
+def test_a_missing_durability_means_what_a_new_cluster_gets(nodes, written, expected):
+    given = document("h1", "h2", "h3", nodes=nodes)
+    given["cluster"] |= written
+    found = ClusterSpec.from_toml(given)
+    assert (found.durability, found.sync_strict) == expected
 
 
 @pytest.mark.parametrize(("lists", "seen", "expected"), [

@@ -65,7 +65,7 @@ def test_patroni_engine_and_hosts_runtime_require_each_other(runtime: str, engin
 
 def test_sync_strict_needs_sync() -> None:
     given = document("h1", "h2", "h3")
-    given["cluster"]["sync_strict"] = True
+    given["cluster"] |= {"durability": "async", "sync_strict": True}
     with pytest.raises(SpecError, match=r'cluster\.sync_strict: only with durability = "sync"'):
         ClusterSpec.from_toml(given)
 

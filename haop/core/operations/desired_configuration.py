@@ -90,7 +90,7 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     written = loading.load_folder(opened.root, *(fact.edit for fact in facts))
     _require_same_runtime(opened, written)
     facts += [*_identity_facts(opened, written), *_pairing_facts(opened, written), *_volume_facts(opened, written)]
-    facts += _store_facts(opened, written)
+    facts += [*_store_facts(opened, written), *_admission_facts(opened, written)]
     if has_data:
         facts += _version_facts(opened, written)
     # The folder stays the user's.
@@ -194,6 +194,16 @@ def _store_facts(opened: Project, written: Project) -> Iterator[_Fact]:
             ),
             Edit(ENV, partial(env_file.with_values, changes={_STORE_KEY: applied})),
             code="offsite-password",
+        )
+
+
+def _admission_facts(opened: Project, written: Project) -> Iterator[_Fact]:
+    """Yield a fact if the folder lacks `patroni.allow`, which must not open the cluster or lock clients out."""
+    if written.spec.hosts.allow is None and opened.spec.hosts.allow is not None:
+        yield _Fact(
+            f"the cluster keeps the networks that it admits, because {CONFIG} has no allow under [patroni]",
+            "write that key again; allow = [] admits only the hosts and the operators",
+            reset_to(opened.config, "patroni.allow"),
         )
 
 

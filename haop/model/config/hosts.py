@@ -86,7 +86,8 @@ class HostsSpec:
     etcd_port: int = 2379  # the client port; the peer port is the next one
     etcd_version: str = ETCD_VERSION
     pace: str = "lan"
-    allow: tuple[str, ...] | None = None  # client networks, besides hosts and operators; None: every address
+    # Client networks, besides hosts and operators. Only an earlier release has applied None, which is every address.
+    allow: tuple[str, ...] | None = None
     watchdog: str | None = None  # the device of each host
     followers: tuple[str, ...] = ()  # nodes of another cluster, for which WAL is kept
     watch: bool = True  # whether a primary whose container has exited is replaced at once

@@ -388,13 +388,16 @@ class ClusterSpec:
             parse_extensions(database),
         )
         databases = top.tables("databases", required=False)
+        # Between machines, no salvage brings the last commits back.
+        usual_durability = "sync" if top.over_hosts else "async"
+        is_strict_by_default = top.over_hosts and "durability" not in cluster.values and len(nodes) > NODES_AT_LEAST
         spec = cls(
             name=cluster.name("name", _NODE_NAME, "a-z, 0-9 and hyphens, starting with a letter, at most 31"),
             postgres=cluster.choice("postgres", POSTGRES_VERSIONS),
             runtime=runtime,
             engine=engine,
-            durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
-            sync_strict=cluster.flag("sync_strict", default=False),
+            durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), usual_durability)),
+            sync_strict=cluster.flag("sync_strict", default=is_strict_by_default),
             rehearsal=cluster.flag("rehearsal", default=False),
             database=first.name,
             owner=first.owner,
@@ -417,7 +420,7 @@ class ClusterSpec:
             endpoint=hosts_spec.endpoint if hosts_spec else _endpoint(top, runtime),
             _hosts_endpoint=hosts_endpoint,
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
-            ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
+            ignored_keys=_ignored_keys(document, runtime),
         )
         usual_environment = "production" if spec.application.is_adopted else "test"
         spec = replace(spec, environment=cluster.choice("environment", ENVIRONMENTS, usual_environment))
@@ -453,6 +456,12 @@ def upgrade_hint(found: str, wanted: int) -> str:
     ('; then: haop upgrade --to 18', '')
     """
     return f"; then: haop upgrade --to {wanted}" if found.isdigit() and int(found) < wanted else ""
+
+
+def _ignored_keys(document: Mapping[str, Any], runtime: str) -> tuple[str, ...]:
+    """Return the written keys that have no effect with this runtime. Commands skip ids also without a guard."""
+    written = (f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ()))
+    return tuple(key for key in written if key != "guard.skip_ids")
 
 
 def _with_container[Spec: ClusterSpec](spec: Spec, top: Table) -> Spec:

@@ -19,6 +19,7 @@ def site():
 
 def test_up_without_the_last_primary_needs_accept_loss_and_keeps_new_writes(site):
     primary = site.primary
+    site.sql("CREATE SEQUENCE invoices")
     site.ok("down")
     site.machine(primary).power_off()
     refusal = site.refused("up")
@@ -27,6 +28,7 @@ def test_up_without_the_last_primary_needs_accept_loss_and_keeps_new_writes(site
     assert not list(site.cluster.engine.observe().reachable)
     assert site.haop("up", "--accept-loss").returncode == 3
     assert f"in the WAL of {primary}" in site.ok("acknowledge")
+    assert site.sql("SELECT last_value >= 100000 FROM invoices") == [(True,)]
     site.sql("CREATE TABLE afterwards AS SELECT 1 AS n")
     site.machine(primary).start()
     site.ok("down")

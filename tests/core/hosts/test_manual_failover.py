@@ -20,7 +20,7 @@ def test_a_former_primary_of_an_earlier_timeline_is_not_promoted_over_a_standby(
             await_state(name, lambda status: name in {node.name for node in status.standbys})
 
         first = support.primary_of(shop)
-        support.sql(shop, first, "CREATE TABLE paid (id int)")
+        support.sql(shop, first, "CREATE TABLE paid (id serial)")
         shop.runtime.kill(first)  # it recovers to the end of its segment, so its position is the highest
         second = await_state("a failover", lambda status: status.primary).name
         (third,) = {"db1", "db2", "db3"} - {first, second}
@@ -44,4 +44,5 @@ def test_a_former_primary_of_an_earlier_timeline_is_not_promoted_over_a_standby(
         assert f"{first}: a standby, timeline 1 up to" in done.err
         assert f"{third}: a standby, timeline 2 (forked from 1 at" in done.err
         assert support.sql(shop, third, "SELECT count(*) FROM paid HAVING NOT pg_is_in_recovery()") == [(100,)]
+        assert support.sql(shop, third, "SELECT last_value >= 100000 FROM paid_id_seq") == [(True,)]
         assert "commits-lost" in haop("-C", str(shop.project.root), "status", "--json").out

@@ -394,7 +394,7 @@ def test_last_host_is_promoted_after_quorum_loss_and_new_hosts_join(haop: Haop, 
     assert failover.execute(cluster, None, ignore_event, accept_loss=True, without=names).node == left
     assert "acknowledged the loss" in haop("-C", str(cluster.project.root), "acknowledge").out
     assert support.sql(cluster, left, "SELECT n FROM last_words", database="shop") == [(1,)]
-    assert "remove sync_strict" in site.findings()["sync-unsatisfied"]["hint"]
+    assert "set sync_strict = false" in site.findings()["sync-unsatisfied"]["hint"]
     config = site.root / "haop.toml"
     config.write_text(config.read_text().replace("\nsync_strict", "\n# sync_strict"))
     assert site.haop("up", "--yes").returncode == 3

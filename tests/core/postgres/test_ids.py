@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from haop.core.cluster import Cluster
-from haop.core.engines.streaming import ids
+from haop.core.engines import ids
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support

@@ -10,8 +10,9 @@ from functools import cache
 from types import SimpleNamespace
 
 from haop.clients.postgres.replication import StandbyPosition
+from haop.core.engines import ids
 from haop.core.engines.base import Salvage
-from haop.core.engines.streaming import failover, guard_actions, ids, members, recovery, salvage, unconfirmed_standbys
+from haop.core.engines.streaming import failover, guard_actions, members, recovery, salvage, unconfirmed_standbys
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.promotions import Promotions
 from haop.core.engines.streaming.sync_standbys import SyncState

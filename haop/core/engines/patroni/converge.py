@@ -10,7 +10,7 @@ from datetime import timedelta
 from haop import features
 from haop.clients.etcd import client
 from haop.clients.postgres import settings
-from haop.core.engines import primary_setup
+from haop.core.engines import ids, primary_setup
 from haop.core.engines.base import REJOIN_SECONDS
 from haop.core.engines.nodes import observe_after_stall, verify_replay
 from haop.core.engines.patroni import (
@@ -25,7 +25,7 @@ from haop.core.engines.patroni import (
     upgrade,
 )
 from haop.core.engines.patroni.control import PatroniNodes
-from haop.core.project import guard_hold
+from haop.core.project import guard_hold, unskipped_ids
 from haop.core.project.audit import record
 from haop.core.runtimes.hosts.deployment import Orphan
 from haop.errors import ConnectionFailed, HaopError, Refused
@@ -73,6 +73,7 @@ class Converging:
         )
         with reported_loss.once(nodes, accept_loss=self._accept_loss):
             leader_election.run()
+            self._skip_ids()
         reported_loss.report_removed_primaries(nodes)
         upgrade.end(nodes)
         shutdown.allow_promotion(nodes)
@@ -84,6 +85,13 @@ class Converging:
         self.verify()
         primary_setup.end_fallback_sessions(nodes)
         return f"started {', '.join(dict.fromkeys(started))}" if started else "everything was running"
+
+    def _skip_ids(self) -> None:
+        """Skip the sequences ahead if a loss of commits requires that, also after a skip that has failed."""
+        unskipped_ids.require_again(self._nodes.project)
+        if unskipped_ids.is_due(self._nodes.project):
+            with self._progress.step("skip ids ahead"):
+                ids.skip_ahead(self._nodes, primary_setup.primary_of(self._nodes))
 
     def start_etcd(self) -> tuple[str, ...]:
         """Start etcd with the members of haop.toml, then the sidecars. Returns the started services."""

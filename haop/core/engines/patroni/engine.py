@@ -24,7 +24,7 @@ from haop.core.engines.patroni import (
 from haop.core.engines.patroni.control import PatroniNodes
 from haop.core.engines.patroni.failover import Failover
 from haop.core.engines.patroni.kept_wal import KeptOnHosts
-from haop.core.project import losses
+from haop.core.project import losses, unskipped_ids
 from haop.core.project.audit import record
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.finding import Finding
@@ -44,7 +44,8 @@ class PatroniEngine(PatroniNodes):
         dynamic_configuration.require_unsealed(self)
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
-        return (*findings.findings(self, status), *findings.differences(self, status))
+        unskipped = unskipped_ids.findings(self.project) if status.primary else ()
+        return (*findings.findings(self, status), *findings.differences(self, status), *unskipped)
 
     @contextmanager
     def cluster_lock(self, command: str, needs: LockNeeds) -> Iterator[None]:

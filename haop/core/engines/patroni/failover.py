@@ -1,13 +1,16 @@
 """A failover that an operator requests: Patroni fails over by itself, but not to a standby that may lack writes."""
 
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 
+from haop.core.engines import ids
 from haop.core.engines.base import EventCallback, Promotion
 from haop.core.engines.patroni import etcd_quorum, reported_loss, survey
 from haop.core.engines.patroni.control import PatroniNodes
 from haop.core.engines.patroni.converge import Converging
 from haop.core.engines.patroni.roles import await_primary
+from haop.core.project import unskipped_ids
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.hint import Hint, only_up
 from haop.model.history import History
@@ -116,7 +119,19 @@ class Failover:
     def run(self, progress: Progress, note: EventCallback) -> Promotion:
         """Request the failover, and wait until the node accepts writes."""
         with reported_loss.once(self._nodes, accept_loss=self._accept_loss):
-            return self._promote(progress, note)
+            return self._with_skipped_ids(self._promote(progress, note), note)
+
+    def _with_skipped_ids(self, done: Promotion, note: EventCallback) -> Promotion:
+        """Skip the new primary's sequences ahead if it may lack commits, and return the promotion with the result."""
+        project = self._nodes.project
+        if not (done.risk and project.spec.guard.skip_ids):
+            return done
+        if unskipped_ids.is_due(project):  # Otherwise the election has tried it.
+            primary = self._nodes.observe().primary
+            ids.skip_ahead(self._nodes, primary.name if primary else done.node)
+        failure = unskipped_ids.failure(project)
+        note("has not skipped ids" if failure else "skipped ids", done.node)
+        return replace(done, skipped_ids=not failure, skip_failure=failure)
 
     def _promote(self, progress: Progress, note: EventCallback) -> Promotion:
         plan, history, verdict = self._decision

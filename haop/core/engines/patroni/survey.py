@@ -14,7 +14,7 @@ from haop.clients.docker.helpers import run_isolated
 from haop.clients.etcd import client
 from haop.clients.postgres import control, observe
 from haop.core.engines.patroni.control import PatroniNodes
-from haop.core.project import losses
+from haop.core.project import losses, unskipped_ids
 from haop.core.state.records.failover import Loss
 from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model.config.sections import image_layout
@@ -154,7 +154,9 @@ def _missing_data(last_leader: LastLeader | None, silent: Collection[str], remov
 
 
 def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdict) -> None:
-    """Report that a node becomes the primary although it may lack acknowledged writes."""
+    """Report that a node becomes the primary although it may lack acknowledged writes, and require a skip of ids."""
+    if verdict.risk:
+        unskipped_ids.require(nodes.project)
     # It may be known: a failover without a majority goes on with an election.
     with suppress(HaopError, OSError):  # the loss is then added, at worst twice
         if any(

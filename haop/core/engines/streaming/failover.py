@@ -21,8 +21,9 @@ from typing import Self
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import BoundedConnection
+from haop.core.engines import ids
 from haop.core.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
-from haop.core.engines.streaming import candidates, hints, ids, promotions, recovery, unconfirmed_standbys
+from haop.core.engines.streaming import candidates, hints, promotions, recovery, unconfirmed_standbys
 from haop.core.engines.streaming.archive import ArchivedWal
 from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.salvage import salvage_wal

@@ -2,8 +2,9 @@
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
+from haop.core.engines import ids
 from haop.core.engines.base import REJOIN_SECONDS, ignore_event
-from haop.core.engines.streaming import ids, recovery
+from haop.core.engines.streaming import recovery
 from haop.core.engines.streaming.members import Members
 from haop.core.project import unskipped_ids
 from haop.errors import ConnectionFailed, NodeEnded

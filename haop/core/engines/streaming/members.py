@@ -9,9 +9,10 @@ from haop.clients.postgres import control, replication
 from haop.clients.postgres.connection import BoundedConnection
 from haop.clients.postgres.settings import with_endpoint
 from haop.core.accounts import Accounts
+from haop.core.engines import ids
 from haop.core.engines.base import EventCallback
 from haop.core.engines.nodes import Nodes
-from haop.core.engines.streaming import ids, node_log, node_service, promotions, unconfirmed_standbys
+from haop.core.engines.streaming import node_log, node_service, promotions, unconfirmed_standbys
 from haop.core.engines.streaming.archive import ArchivedWal
 from haop.core.engines.streaming.promotions import Promotions
 from haop.core.project import Project, Secrets, applied

@@ -4,7 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from haop.clients.postgres import control, replication
-from haop.core.engines.streaming import candidates, following, hints, ids
+from haop.core.engines import ids
+from haop.core.engines.streaming import candidates, following, hints
 from haop.core.engines.streaming.members import Members
 from haop.core.project import unskipped_ids
 from haop.errors import DeadlineExceeded, HaopError, NodeEnded, NoPrimary, Refused

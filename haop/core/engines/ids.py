@@ -2,7 +2,7 @@
 
 Only a primary can change a sequence. So the skip is recorded and the node is closed to clients before it becomes
 primary, and it is opened after the skip, whether or not that has worked. If haop is killed in between, the guard or
-`haop up` goes on.
+`haop up` goes on. A node of Patroni is never closed, because Patroni itself has to log in for the promotion.
 """
 
 from collections.abc import Mapping, Sequence
