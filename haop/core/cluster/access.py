@@ -46,6 +46,12 @@ def refusal_hint(cluster: Cluster) -> str:
         return Hint(
             "if the application has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up", "up"
         )
+    if spec.application.service:  # haop leaves a password alone that the owner has set.
+        return Hint(
+            "if the role has a new password, write it into haop's .env as DATABASE_PASSWORD; then: haop up; to change "
+            f"the role: \\password {spec.owner}, \\du, \\drds, \\l in haop psql --superuser",
+            "up",
+        )
     return Hint(
         "apply the password in .env: haop up; limits of the role: \\du, \\drds, \\l in haop psql --superuser", "up"
     )

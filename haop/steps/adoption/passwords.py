@@ -72,7 +72,8 @@ def _read_secret(path: str) -> str:
 def reconcile(cluster: Cluster, *, may_set: bool) -> None:
     """Find which passwords the application uses for its roles, and record the passwords that differ from `.env`.
 
-    With `may_set`, also set new passwords, and reset a password that neither the application nor `.env` has.
+    With `may_set`, also set new passwords. One that the owner has set with ALTER ROLE stays, even if haop cannot
+    find it: the application may keep it in a file.
     """
     if not (in_env := _env_passwords(cluster)):
         return
@@ -82,6 +83,7 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
         stored, before = roles.verifiers(connection, in_env), cluster.accounts.held_passwords
         wanted = {role: in_env[role] for role in stored}
         differing = [role for role in stored if not roles.password_matches(stored[role], role, in_env[role])]
+        unknown = set[str]()
         if differing or before:
             held = application_passwords(cluster)
             # Without its containers haop does not see the variables that the stack gets from a shell.
@@ -98,17 +100,32 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
             for role in (before.keys() & stored.keys()) - {*differing}:
                 if before[role] in held and in_env[role] not in held:
                     wanted[role] = before[role]
+            own = _set_by_owner(cluster, {role: stored[role] for role in differing}, wanted)
+            known = {role for role in own & before.keys() if roles.password_matches(stored[role], role, before[role])}
+            # An application that has gone back to the password of .env gets that one.
+            wanted |= {role: before[role] for role in known if in_env[role] not in held}
+            unknown = own - known
         if may_set:
             wanted |= _after_lost_machine(cluster, stored, wanted)
         _store_if_changed(
             cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != in_env[role]}
         )
         if may_set:
-            for role in _set_passwords(cluster, connection, wanted):
+            due = {role: each for role, each in wanted.items() if role not in unknown}
+            for role in _set_passwords(cluster, connection, due):
                 if role in differing and stored[role] and not roles.password_matches(stored[role], role, wanted[role]):
                     _warn_of_reset(
                         role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
                     )
+
+
+def _set_by_owner(cluster: Cluster, stored: Mapping[str, str], wanted: Mapping[str, str]) -> set[str]:
+    """Return the roles that lack the wanted password although neither `.env` nor the data were replaced."""
+    if replacement.pending(cluster.project):
+        return set()
+    agreed, in_env = _recorded(cluster, AGREED_PASSWORDS), _env_passwords(cluster)
+    unchanged = (role for role in stored if stored[role] and agreed.get(role) == in_env[role])
+    return {role for role in unchanged if not roles.password_matches(stored[role], role, wanted[role])}
 
 
 def _after_lost_machine(cluster: Cluster, stored: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
@@ -140,9 +157,8 @@ def _after_lost_machine(cluster: Cluster, stored: Mapping[str, str], wanted: Map
 
 def _warn_of_reset(role: str, key: str) -> None:
     _LOG.warning(
-        "the password of %s was reset, because your stack's variables do not have it; if your application keeps that "
-        "password in a file, it cannot log in: write the password as %s into haop's .env, repeat your ALTER ROLE, "
-        "then: haop up",
+        "the password of %s was replaced by the one that haop knows; if your application keeps another one in a "
+        "file, it cannot log in: write that as %s into haop's .env, then: haop up",
         role,
         key,
     )

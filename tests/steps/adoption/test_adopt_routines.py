@@ -166,14 +166,13 @@ def assert_check_and_up_say_that_the_application_is_cut_off(haop, stack, caplog)
     succeed(haop, "check")
 
     stack.sql("ALTER ROLE shop PASSWORD 'from-a-file'")
-    succeed(haop, "up", "--yes")
-    assert "the password of shop was reset" in caplog.text
-    caplog.clear()
+    done = haop("up", "--yes")
+    assert "write it into haop's .env as DATABASE_PASSWORD" in " ".join((done.out + done.err).split()), done
+    assert stack.compose("exec", "-T", "-e", "PGPASSWORD=from-a-file", "app", "psql", "-Atc", ROWS) == "1000"
     env = stack.project / ".env"
     changed = re.sub(r"(?m)^DATABASE_PASSWORD=.*", "DATABASE_PASSWORD=from-a-file", env.read_text())
     with support.replaced_text(env, changed):
-        stack.sql("ALTER ROLE shop PASSWORD 'from-a-file'")
-        assert ((done := haop("up", "--yes")).code, "was reset" in caplog.text) == (0, False), done
+        assert ((done := haop("up", "--yes")).code, "was replaced" in caplog.text) == (0, False), done
         assert stack.compose("exec", "-T", "-e", "PGPASSWORD=from-a-file", "app", "psql", "-Atc", ROWS) == "1000"
     succeed(haop, "up", "--yes")
 
