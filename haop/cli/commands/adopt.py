@@ -85,6 +85,9 @@ def adopt(
     discard_files: Annotated[bool, typer.Option("--discard-files", help="Delete such files instead.")] = False,
     afresh: Annotated[bool, typer.Option("--afresh", help="Delete all data: start with an empty database.")] = False,
     undo: Annotated[bool, typer.Option("--undo", help="Give back the single container.")] = False,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="With --undo, for 14 and older: without the writes since.")
+    ] = False,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show the whole plan, with all notes.")] = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -108,8 +111,8 @@ def adopt(
     override to a file that is read. For an adopted service, the command restores haop's override and folder.
 
     PostgreSQL 9.6 to 14 is copied into a newer version, by a dump. haop rehearses that first, also with --dry-run, and
-    says how long the database will be unavailable. The old volume is only read; --undo returns to it, without the
-    writes since. From 15 on, --undo keeps all data, and the backups and alerts go on as after haop protect.
+    says how long the database will be unavailable. The old volume is only read; --undo --accept-loss returns to it,
+    without the writes since. From 15 on, --undo keeps all data, and the backups and alerts go on as after haop protect.
 
     \b
     Examples:
@@ -124,6 +127,7 @@ def adopt(
       haop adopt --use-files
       haop adopt --undo
     """
+    _require_undo(accept_loss=accept_loss, undo=undo)
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, offsite, stop_with_stack)
@@ -135,7 +139,7 @@ def adopt(
         )
         _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
-            undo_adoption(ctx, container, dry_run=dry_run, yes=yes, as_json=as_json)
+            undo_adoption(ctx, container, accept_loss=accept_loss, dry_run=dry_run, yes=yes, as_json=as_json)
         else:
             _replace_data(ctx, chosen[0], container, dry_run=dry_run, yes=yes, as_json=as_json)
         return
@@ -360,6 +364,11 @@ def _warn_of_late_options(late: LateOptions, root: Path, record: AdoptionRecord)
     config, haop = request.short_path(root / CONFIG), request.command_prefix(root, record)
     for message, hint in late.unmet(load(root).spec, config):
         Terminal().warn(message, with_folder(hint, haop))
+
+
+def _require_undo(*, accept_loss: bool, undo: bool) -> None:
+    if accept_loss and not undo:
+        raise Refused("--accept-loss is an option of --undo", hint="leave it out")
 
 
 def _require_single_action(actions: list[str], *, has_settings: bool) -> None:

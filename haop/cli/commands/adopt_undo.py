@@ -21,7 +21,9 @@ if TYPE_CHECKING:
     from haop.core.operations.status import Assessment
 
 
-def undo_adoption(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
+def undo_adoption(
+    ctx: typer.Context, container: str | None, *, accept_loss: bool, dry_run: bool, yes: bool, as_json: bool
+) -> None:
     from haop.cli.output import adopt as results
     from haop.core.operations import switchover
     from haop.restore import isolation
@@ -51,6 +53,9 @@ def undo_adoption(ctx: typer.Context, container: str | None, *, dry_run: bool, y
         files = [] if keeps_backups else undo.password_files(root, spec)
         show(results.undone(root, record, lost, kept, files, done=False, is_protected=keeps_backups), as_json)
         return
+    if lost and not (accept_loss or record.released):  # The operator has agreed before the interruption.
+        hint = Hint("to return without those writes: haop adopt --undo --accept-loss", "adopt")
+        raise Refused(f"{record.container} would not have {lost}", hint=with_folder(hint, haop))
     losing = ", and lose these writes" if lost else ""
     terminal.confirm(f"Replace the cluster '{spec.name}' by the single container {record.container}{losing}?")
     with request.folder_in_hints(haop):

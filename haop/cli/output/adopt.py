@@ -374,7 +374,9 @@ def _numbered(steps: Iterable[str]) -> list[str]:
 
 
 def _way_back(plan: AdoptionPlan | AdoptionRecord, haop: str) -> str:
-    return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: {haop} adopt --undo"
+    if plan.dump:
+        return f"to undo it, without the data written since: {haop} adopt --undo --accept-loss"
+    return f"to undo it, with all data written since: {haop} adopt --undo"
 
 
 def _resume_lines(plan: AdoptionRecord, haop: str) -> list[str]:

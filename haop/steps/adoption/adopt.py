@@ -433,7 +433,8 @@ def _switch(
                 runtime.kill(_ENDPOINT)
             if not override or (has_run and SYSTEM_CLOCK.now().timestamp() >= held_until):
                 hint = Hint(
-                    "clients may have written meanwhile; see: haop status; to return without that: haop adopt --undo",
+                    "clients may have written meanwhile; see: haop status; "
+                    "to return without that: haop adopt --undo --accept-loss",
                     "adopt",
                 )
                 raise HaopError(error.message, hint=hint) from error

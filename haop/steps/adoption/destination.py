@@ -158,7 +158,9 @@ def _compose_edit_hint(cluster: Cluster, record: AdoptionRecord, service: Mappin
     if not steps:
         steps.append(f"use an image of PostgreSQL {spec.postgres}, and mount nothing else below {mount}")
     if record.dump:
-        steps.append(f"or return to PostgreSQL {record.dump.version}, without the writes since the adoption")
+        steps.append(
+            f"or return to PostgreSQL {record.dump.version}, and add --accept-loss to give up the later writes"
+        )
     return _then_undo("; ".join(steps))
 
 

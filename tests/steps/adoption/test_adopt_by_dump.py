@@ -140,7 +140,9 @@ def test_everything_arrives_and_undo_names_the_lost_writes(haop, folder, old, mo
     assert ask(loaded(folder / "ha").project.spec.node("db2").port, write)[0] == 5001
     assert stopped == [files_of(name)]
 
-    undone = haop("-C", "ha", "adopt", "--undo", "--yes")
+    refused = haop("-C", "ha", "adopt", "--undo", "--yes")
+    assert (refused.code, "--accept-loss" in refused.err, state(name)["State"]["Running"]) == (2, True, False), refused
+    undone = haop("-C", "ha", "adopt", "--undo", "--accept-loss", "--yes")
     assert (undone.code, "changed rows is unknown" in " ".join(undone.out.split())) == (0, True), undone
     assert (ask(port, FACTS), state(name)["Name"]) == (facts, "unless-stopped")
     assert docker("volume", "ls", "--quiet", "--filter", f"name={name}-ha").split() == [f"{name}-ha_adopted"]
