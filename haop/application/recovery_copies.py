@@ -42,6 +42,11 @@ def anywhere(root: Path, visible: Sequence[VisibleFolder], password: str | None)
     return _copies(files, visible, password)
 
 
+def directly_in(visible: Sequence[VisibleFolder], password: str | None) -> list[Path]:
+    """Return the copies of the recovery file in these folders, without their subfolders and a `.env` that is in use."""
+    return _copies((path for each in visible for path in each.path.glob("*") if path.name != ENV), visible, password)
+
+
 def move_out(copies: Sequence[Path], visible: Sequence[VisibleFolder]) -> None:
     """Move each file into a private folder, and leave a symbolic link in its place. Raises `HaopError` on a failure."""
     for path in copies:

@@ -28,6 +28,7 @@ _FILE = "postgresql.auto.conf"
 # These spellings tell haop's lines from the owner's, also after ALTER SYSTEM has rewritten the file.
 _ZERO, _OFF = "000000", "FaLsE"
 _PRELOAD, _WORKERS = "shared_preload_libraries", "max_worker_processes"
+_TIMESCALE_WORKERS, _CRON_JOBS = "timescaledb.max_background_workers", "cron.launch_active_jobs"
 # The worker of pgvecto.rs answers queries, TimescaleDB has a limit of its own, and the others start no worker.
 _NEED_NO_LIMIT = {"", "vectors", "timescaledb", "auto_explain", "pg_stat_statements", "pgaudit"}
 _RELEASE_JOBS = f"""COPY (SELECT WHERE false) TO PROGRAM
@@ -51,6 +52,9 @@ def job_limits(preloaded: str, command_line: Mapping[str, str]) -> dict[str, str
         preloaded: the libraries that the restored data are known to have had, with commas.
         command_line: the settings in the command of a protected container, which override every file.
 
+    Raises:
+        Refused: the command overrides the only settings that would stop some jobs.
+
     >>> job_limits("vectors", {}), job_limits("", {"shared_preload_libraries": "timescaledb, pglogical"})
     ({}, {'max_worker_processes': '000000', 'timescaledb.max_background_workers': '000000'})
     >>> job_limits("pg_cron", {"max_worker_processes": "16"})
@@ -63,9 +67,20 @@ def job_limits(preloaded: str, command_line: Mapping[str, str]) -> dict[str, str
     if may_have_any or libraries - _NEED_NO_LIMIT:
         limits[_WORKERS] = _ZERO
     if may_have_any or "timescaledb" in libraries:
-        limits["timescaledb.max_background_workers"] = _ZERO
+        limits[_TIMESCALE_WORKERS] = _ZERO
     if _WORKERS in command_line and (may_have_any or "pg_cron" in libraries):
-        limits["cron.launch_active_jobs"] = _OFF  # Older versions of pg_cron lack it.
+        limits[_CRON_JOBS] = _OFF  # Older versions of pg_cron lack it.
+    if command_line.get(_TIMESCALE_WORKERS, "0") != "0" and _TIMESCALE_WORKERS in limits:
+        limits[_WORKERS] = _ZERO
+    if _WORKERS in limits and command_line.get(_WORKERS, "0") != "0":
+        has_no_own_limit = may_have_any or libraries - _NEED_NO_LIMIT - {"pg_cron"}
+        is_on = (command_line.get(name, "0") not in {"0", "off"} for name in limits.keys() - {_WORKERS})
+        if has_no_own_limit or any(is_on):
+            raise Refused(
+                f"this rehearsal would run the database's jobs, because the container's command sets {_WORKERS}",
+                hint="remove that setting, create the container again, and repeat the command; if this machine "
+                "replaces production, repeat it with --production",
+            )
     return limits
 
 

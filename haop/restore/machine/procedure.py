@@ -138,7 +138,7 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
             assessment = nodes.start(data, operator, on_writable=application.early if application else announce)
             nodes.verify(data, checks, operator)
             cluster, restored = data.cluster, install.summary(data.recovery)
-    _warn_of_recovery_files(chosen.start, operator)
+    secrets.out_of_git(chosen.start, chosen.stored)
     outcome = _verify_application(cluster, begun, application, restored, checks)
     if assessment.status.primary:
         STORE_RESTORE.remove(cluster.project)
@@ -205,14 +205,6 @@ def _activate_database(
     if begun.is_new_cluster:
         return replace(data, cluster=new_cluster.fitted_to_data(data.cluster, data.recovery))
     return data
-
-
-def _warn_of_recovery_files(folder: Path, operator: Operator) -> None:
-    for path in folder.glob("*recovery*.env"):
-        if not path.is_symlink():
-            operator.caution(
-                f"take {path.name} out of this folder, where git or an image's build could pick its secrets up"
-            )
 
 
 def _verify_application(
