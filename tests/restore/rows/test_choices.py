@@ -221,6 +221,27 @@ def test_a_dropped_column_returns_with_not_null_and_its_default_as_in_a_twin(sho
     assert shop.rows("orders") == shop.rows("twin")
 
 
+def test_a_dropped_column_returns_with_its_constraints_and_indexes(shop):
+    shop.write("""
+        CREATE TABLE orders (id int PRIMARY KEY, code text UNIQUE, size int CHECK (size > 0), later int);
+        ALTER TABLE orders ADD parent text REFERENCES orders (code), ADD CONSTRAINT sized CHECK (size IS NOT NULL);
+        CREATE INDEX "100% sure" ON orders (lower(code), size) WHERE code <> 'it''s';
+        INSERT INTO orders VALUES (1, 'a', 5, 0, NULL), (2, 'b', 6, 0, 'a')""")
+    parts = """SELECT pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid = 'public.orders'::regclass
+        UNION SELECT conname || pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = 'public.orders'::regclass
+        ORDER BY 1"""
+    expected = shop.sql(parts)
+    drop = shop.commit("ALTER TABLE orders DROP parent, DROP code, DROP size")
+    shop.write("INSERT INTO orders VALUES (3)")
+
+    columns = ("--column", "parent", "--column", "code", "--column", "size")
+    screen = restore(shop, "orders", None, *columns, "--before", drop, code=3)
+
+    assert (screen.count("does not return") > 0, "returns without" in screen) == (True, False)
+    shop.write("UPDATE orders SET size = 7 WHERE id = 3; " + re.search(r"the cause, and run: ([^;]*)", screen)[1])
+    assert shop.sql(parts) == expected
+
+
 def reader_kilobytes(database):
     """Return the peak memory of the sessions that read the rows of this database in a recovered copy."""
     for process in Path("/proc").glob("[0-9]*"):

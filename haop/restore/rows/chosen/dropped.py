@@ -1,4 +1,4 @@
-"""Adds a dropped column again, with its default and NOT NULL."""
+"""Adds a dropped column again, with its default, its constraints and its indexes."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -50,6 +50,16 @@ class Dropped:
             message = f"the column {self.name} returns without NOT NULL, because some rows have no value in it"
             warning = f"RAISE WARNING '%', {literal(message)} USING HINT = {literal(f'fill them, and run: {require};')}"
             yield "DO " + literal(f"BEGIN {require}; EXCEPTION WHEN not_null_violation THEN {warning}; END")
+
+
+def parts_of(columns: Iterable[Dropped]) -> Iterator[str]:
+    """Yield the statements that create the columns' constraints and indexes. One that fails gives a warning."""
+    parts = {statement: name for column in columns for name, statement in column.definition.parts}
+    # A foreign key needs the unique index to which it refers.
+    for statement, name in sorted(parts.items(), key=lambda part: " FOREIGN KEY (" in part[0]):
+        hint = literal(f"remove the cause, and run: {statement};")
+        warning = f"RAISE WARNING '% does not return: %', {literal(name)}, SQLERRM USING HINT = {hint}"
+        yield "DO " + literal(f"BEGIN EXECUTE {literal(statement)}; EXCEPTION WHEN OTHERS THEN {warning}; END")
 
 
 def look_up(link: BoundedConnection, state: State, names: Iterable[str]) -> list[Dropped]:

@@ -156,7 +156,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Seque
             message = f"the column {column.name} had no value in these rows, and is not added again"
             yield Remark(Verdict.MISSING, message, f"to add it: {'; '.join(column.additions())}")
         elif column.definition.had_more:
-            message = f"the column {column.name} returns without its indexes, grants, sequence or further constraints"
+            message = f"the column {column.name} returns without its grants, sequence, expression or dependent objects"
             yield Remark(Verdict.MISSING, message, "look them up in a copy, and create them again: " + work.copy)
         if selection.entries and column.definition.default and not column.default:
             message = f"the column {column.name} returns without its default, which uses an object that is gone"

@@ -26,7 +26,7 @@ from haop.restore.preflight import Preflight
 from haop.restore.request import Consent, RowsRequest
 from haop.restore.rows.chosen import choices, edits, merging, nearby, pairs, remarks, runs, samples, steps
 from haop.restore.rows.chosen.choices import Choices
-from haop.restore.rows.chosen.dropped import Dropped, look_up
+from haop.restore.rows.chosen.dropped import Dropped, look_up, parts_of
 from haop.restore.rows.chosen.journal import END, Kind, Write
 from haop.restore.rows.chosen.mistakes import Mistake
 from haop.restore.rows.chosen.nearby import Nearby
@@ -321,7 +321,7 @@ def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Pre
 
     first = [statement for column in plan.dropped for statement in column.additions()]
     last = [statement for column in plan.dropped for statement in column.completion()]
-    return prepare(cluster, live, fill, find_reuse, progress, first=first, last=last)
+    return prepare(cluster, live, fill, find_reuse, progress, first=first, last=[*last, *parts_of(plan.dropped)])
 
 
 def _doubts(context: Context, part: Part, selection: Selection, live: pairs.Pairs) -> Iterator[Remark]:

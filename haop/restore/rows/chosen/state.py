@@ -57,7 +57,8 @@ class Definition(NamedTuple):
     default: str | None
     needs: Sequence[tuple[int, int, str]]  # the objects that the default uses: catalog, OID and identity
     is_required: bool  # NOT NULL
-    had_more: bool  # another constraint, an index, a grant, a sequence, or the expression of a generated column
+    parts: Sequence[tuple[str, str]]  # its constraints and indexes: the name, and the statement that creates it
+    had_more: bool  # a grant, a sequence, a dependent object such as a view, or the expression of a generated column
 
 
 class Reference(NamedTuple):

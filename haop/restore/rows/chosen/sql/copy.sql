@@ -44,6 +44,18 @@ SELECT row_number() OVER () AS id, * FROM (
     WHERE contype = 'f' AND conparentid = 0
 ) AS declared;
 
+-- The constraints and indexes that the drop of a column takes with it. Those of a partition return with their parent's.
+CREATE TABLE haop_rows.parts AS
+SELECT pg_constraint.tableoid AS catalog, oid, quote_ident(conname) AS name, contype = 'f' AS is_reference,
+    CASE WHEN contype <> 'n' AND conparentid = 0
+        THEN format('ALTER TABLE %s ADD CONSTRAINT %I %s', conrelid::regclass, conname, pg_get_constraintdef(oid))
+    END AS statement
+FROM pg_constraint JOIN wish ON chosen IN (conrelid, confrelid) WHERE contype <> 't'
+UNION ALL
+SELECT pg_class.tableoid, oid, quote_ident(relname), false,
+    CASE WHEN indisvalid THEN regexp_replace(pg_get_indexdef(oid), ' ON ONLY ', ' ON ') END
+FROM pg_index JOIN wish ON indrelid = chosen JOIN pg_class ON oid = indexrelid;
+
 CREATE TABLE haop_rows.header AS
 WITH RECURSIVE edges AS (
     SELECT DISTINCT c.member AS child, p.member AS parent FROM keys
@@ -81,10 +93,15 @@ SELECT json_build_object(
                 SELECT json_build_array(refclassid::bigint, refobjid::bigint, (pg_identify_object(refclassid, refobjid, 0)).identity)
                 FROM pg_depend WHERE (classid, objid) = (d.tableoid, d.oid) AND deptype = 'n' AND attgenerated = ''),
             'is_required', attnotnull,
+            'parts', ARRAY(
+                SELECT json_build_array(name, statement) FROM parts
+                WHERE statement IS NOT NULL AND (catalog, oid) IN (
+                    SELECT classid, objid FROM pg_depend
+                    WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, attrelid, attnum))
+                ORDER BY is_reference, name),
             'had_more', attacl IS NOT NULL OR attgenerated <> '' OR EXISTS (
                 SELECT FROM pg_depend WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, attrelid, attnum)
-                    AND classid <> 'pg_attrdef'::regclass
-                    AND (classid, objid) NOT IN (SELECT tableoid, oid FROM pg_constraint WHERE contype = 'n')))), '{{}}')
+                    AND classid <> 'pg_attrdef'::regclass AND (classid, objid) NOT IN (SELECT catalog, oid FROM parts)))), '{{}}')
         FROM wish JOIN pg_attribute ON attrelid = chosen AND quote_ident(attname) = ANY (columns)
         JOIN pg_type ON pg_type.oid = atttypid LEFT JOIN pg_attrdef AS d ON (adrelid, adnum) = (attrelid, attnum)),
     'files', ({files}),
