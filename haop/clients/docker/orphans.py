@@ -65,5 +65,6 @@ def remove(containers: Containers, project: str, name: str) -> None:
             containers.client.remove_container(found["Id"], force=True)
         if has_volume:
             placeholder_containers.release_data(containers)
+            placeholder_containers.release_volume(containers, f"{project}_{name}")
             with suppress(NotFound):
                 containers.client.remove_volume(f"{project}_{name}")

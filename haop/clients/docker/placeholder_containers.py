@@ -52,7 +52,7 @@ def remove(containers: Containers) -> None:
 
 
 def keep_volume(containers: Containers, image: str, volume: str) -> None:
-    """Keep a volume in use whose own container another Compose project may remove, until `release_volume`.
+    """Keep a volume in use whose own container is gone, or may be removed by another project, until `release_volume`.
 
     The placeholder belongs to no stack: `haop down` leaves it. Without the image there is none.
     """

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, replace
 
 from haop.application.adoption_record import AdoptionRecord
-from haop.clients.docker import file_workers, volumes
+from haop.clients.docker import file_workers, placeholder_containers, volumes
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
 from haop.core.cluster import Cluster
 from haop.core.project import Project
@@ -19,12 +19,14 @@ from haop.errors import HaopError, Refused
 from haop.guard.config import image, time_scale
 from haop.model.application_report import FileSyncStatus, Obstacle
 from haop.model.config.sidecar import LINK
+from haop.model.config.spec import node_image
 from haop.steps.file_sync import container_mounts, sync_status, synced_mounts
 from haop.steps.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SyncTask
 from haop.steps.file_sync.records import CONTAINER_LOCK, SYNC_REQUEST, TERM_AS_SOURCE, TermAsSource
 from haop.steps.peer.settings import RECORDS, link_of
 from haop.system import package
 from haop.system.progress import Progress, Work
+from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _VOLUME = "haop_files"
@@ -76,6 +78,9 @@ def reconcile(cluster: Cluster) -> None:
         if not (task := receiver_task(project)):
             file_workers.stop(docker, name)
             record_term_as_source(project)
+            with tolerated("a prune of volumes can delete the old versions of the synced files"):
+                if volumes.exists(docker.client, store := f"{docker.project}_{_VOLUME}"):
+                    placeholder_containers.keep_volume(docker, node_image(project.spec), store)
             return
         version = hashlib.sha256(f"{task} {project.records} {package.digest()}".encode()).hexdigest()[:16]
         running = file_workers.running_version(docker, name)
@@ -101,7 +106,7 @@ def set_aside_warning(project: Project) -> str:
     It is for a command that ends the file sync, after which `haop status` no longer names those files.
     """
     volume = f"{project.spec.name}_{_VOLUME}"
-    return f"files that only this machine had are in set-aside/ of the volume {volume}; a prune of volumes deletes them"
+    return f"files that only this machine had are in set-aside/ of the volume {volume}"
 
 
 def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> FileSyncStatus:
@@ -169,6 +174,7 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
     files = {package.ARCHIVE: package.archive(), TASK: json.dumps(asdict(task)).encode()}
     file_workers.put(docker, worker.name, STORE, files)
     file_workers.start(docker, worker.name)
+    placeholder_containers.release_volume(docker, store)
 
 
 def _writers(project: Project, docker: Containers, task: SyncTask) -> list[str]:

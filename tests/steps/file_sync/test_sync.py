@@ -401,6 +401,16 @@ def test_the_last_round_finds_a_change_whose_time_was_set_back(pair):
     assert contents(pair.follower) == {"version": "2"}
 
 
+def test_a_change_whose_time_was_set_back_arrives_within_a_day(pair):
+    for text in "12":
+        write(pair.source, {"version": text})
+        os.utime(pair.source / "version", (DAY, DAY))
+        pair.complete()
+    for later in range(3000, DAY + 6000, 3000):
+        pair.complete(later=later)
+    assert (contents(pair.follower), pair.kept()) == ({"version": "2"}, [("version", "1")])
+
+
 def test_the_time_limit_of_checksums_grows_with_the_files(pair, monkeypatch):
     monkeypatch.setattr(rsync.programs, "watch", watch := Mock())
     rsync.Client("", [], pair.folder).compare_checksums([rsync.Entry("video", ">f", 100 * 2**30, "")], pair.follower)
