@@ -49,13 +49,10 @@ def initialised(done: InitResult, directory: Path, *, has_store: bool = False) -
 
 
 def git_clean_warning(project: Project) -> Iterator[Part]:
-    """Yield the warning that `git clean -x` deletes passwords and data, for `init` and the first `up`."""
+    """Yield the way back from `git clean -x`, for `init` and the first `up`."""
     if project.repository:
-        content = "passwords, certificates" + ("" if project.spec.deployment.in_containers else " and all databases")
-        danger = f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})"
-        hint = "use git clean -fdx -e .env -e .haop; or move both out of the repository (docs/getting-started.md)"
-        yield styled(danger, "yellow", err=True)
-        yield styled(f"  hint: {hint}", "dim", err=True)
+        note = "git clean -x deletes .env; once the cluster has run, haop join writes it again"
+        yield styled(f"{project.repository} is a git work tree: {note}", "dim", err=True)
 
 
 def joined(done: Joined, working_folder: Path) -> Result:

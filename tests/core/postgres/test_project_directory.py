@@ -13,6 +13,7 @@ import pytest
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.project import load
+from haop.system.programs import run
 from tests import support
 from tests.conftest import Haop
 
@@ -58,6 +59,18 @@ def test_moved_project_directory_is_reported(shop: Cluster, haop: Haop) -> None:
     assert haop("-C", str(root), "up").code == 0, "put back, everything is as it was"
 
 
+def test_git_clean_spares_the_data_and_join_writes_the_passwords_again(shop: Cluster, haop: Haop) -> None:
+    root = shop.project.root
+    passwords = (root / ".env").read_text()
+    for words in (("init",), ("add", "haop.toml", ".gitignore"), ("clean", "-fdx")):
+        run(("git", "-C", str(root), *words))
+    shutil.rmtree(root / ".git")
+    assert (root / ".haop/local/db1/data/PG_VERSION").exists()
+    assert (done := haop("-C", str(root), "join")).code == 0, done
+    assert (root / ".env").read_text() == passwords
+    assert (done := haop("-C", str(root), "up")).code == 0, done
+
+
 def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
     root = shop.project.root
     second = root.with_name("second")
@@ -71,8 +84,8 @@ def test_second_checkout_is_refused(shop: Cluster, haop: Haop) -> None:
 
 
 @pytest.mark.quick
-def test_init_warns_of_git_clean_only_in_a_git_repository(folder: Path, haop: Haop) -> None:
+def test_init_names_the_way_back_from_git_clean_only_in_a_git_repository(folder: Path, haop: Haop) -> None:
     (folder / "work" / ".git").mkdir(parents=True)
     inside, outside = (haop("init", place, "--runtime", "local") for place in ("work/shop", "shop"))
-    assert "git clean -x would delete .env and .haop/ (passwords, certificates and all databases)" in inside.err
+    assert "git clean -x deletes .env" in inside.err
     assert (outside.code, "git clean" in outside.err) == (0, False)

@@ -26,13 +26,13 @@ from haop.core.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.core.runtimes.local import logs, preflight, processes
 from haop.core.runtimes.local.data import LocalData, LocalFolders
 from haop.core.state.records.configuration import APPLIED, CURRENT
-from haop.core.state.records.runtimes import NODE_FOLDERS
+from haop.core.state.records.runtimes import EMPTY_REPOSITORY, NODE_FOLDERS
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.migration.readers import layouts
 from haop.model.config.sidecar_roles import ReceivesWal
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
-from haop.system import pids
+from haop.system import pids, state_file
 from haop.system.privileges import RunAs
 from haop.system.programs import run, spawn, stream
 from haop.system.progress import Work
@@ -133,6 +133,7 @@ class LocalRuntime(Runtime):
 
     def provide(self, services: Mapping[str, Service]) -> None:
         """Create folders, secrets and logs, owned by the servers' user."""
+        _shield_from_git_clean(EMPTY_REPOSITORY.path(self._project))
         for service in services.values():
             self._folders.prepare(service, applied.secret_for(self._project, service.name))
 
@@ -430,3 +431,11 @@ def _temporary_script(text: str) -> IO[str]:
     file.flush()
     Path(file.name).chmod(0o644)
     return file
+
+
+def _shield_from_git_clean(repository: Path) -> None:
+    """Create an empty git repository, so that `git clean -x` takes its folder for another project, and spares it."""
+    if not (head := repository / "HEAD").exists():
+        for name in ("objects", "refs"):
+            state_file.make_folder(repository / name)
+        state_file.replace(head, "ref: refs/heads/main\n")

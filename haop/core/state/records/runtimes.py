@@ -63,6 +63,14 @@ NODE_FOLDERS = Entry(
     location=Location.PROJECT,
     secret=True,
 )
+EMPTY_REPOSITORY = Entry(
+    ".git",
+    about="With local processes: an empty git repository, because `git clean` spares a folder that has one.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    durable=False,
+)
 PROCESS_FOLDER = Entry(
     "processes",
     about="With local processes: the process ID and start time of each service.",
