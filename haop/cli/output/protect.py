@@ -59,7 +59,7 @@ def _plan_lines(planned: Plan, protection: Protection, space: Estimate, *, is_de
     if facts.can_add_rules and not facts.keeps_rules:
         yield "note: pg_hba.conf is in no volume; the guard adds the rules to each new container"
     if planned.mounts_without_backup:
-        yield f"note: no backup has {', '.join(planned.mounts_without_backup)}, which only the database mounts"
+        yield f"note: only the snapshots of the files save {', '.join(planned.mounts_without_backup)}"
     if protection.is_same_disk and not space.has_store:
         yield "note: the backups are on the disk of the database; if it fails, both are gone"
     if space.shortage:

@@ -480,8 +480,8 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
     if server.mounts_without_backup:
         yield Remark(
             code="mounts-without-backup",
-            message=f"no backup has {', '.join(server.mounts_without_backup)}, which only the database mounts",
-            hint="if the data need these files, such as a key, keep a copy of them elsewhere",
+            message=f"only the snapshots of the files save {', '.join(server.mounts_without_backup)}",
+            hint="if you decline the snapshots, and the data need these files, keep a copy of them elsewhere",
         )
     if not server.checksums:
         yield Remark(
