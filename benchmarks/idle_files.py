@@ -23,12 +23,14 @@ from benchmarks import stack
 from benchmarks.figures import record
 from benchmarks.idle import settle
 from benchmarks.stack import Stack
+from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
 from tests.releases import versions
 
 _HOUR, _FEW, _MANY = 3600, 10, 100_000
+_SERVICES = ("guard", "backup", "offsite")
 
 
 def main() -> None:
@@ -78,7 +80,12 @@ def _protected(name: str, python: str, files: int) -> Iterator[Stack]:
 
 def _measure(sides: Mapping[str, Stack], store: Store, seconds: int) -> dict[str, dict[str, float]]:
     """Return the requests, the temporary containers and the processor seconds of each stack."""
-    groups = {name: side.groups(f"{side.name}-") for name, side in sides.items()}
+    wait_until(lambda: not _has_jobs(), deadline=1800, pause=5, waiting_for="the first drills and prunes")
+    print("the hour begins", flush=True)
+    groups = {
+        name: [*side.groups(f"{side.name}-db-"), *(side.groups(f"{side.cluster}-{own}-1")[0] for own in _SERVICES)]
+        for name, side in sides.items()
+    }
     before = {name: sum(map(stack.cpu_seconds, own)) for name, own in groups.items()}
     first_request, jobs = len(store.requests), dict[tuple[str, str], float]()
     events = ("docker", "events", "--filter=event=create", "--filter=type=container", "--format={{json .Actor}}")
@@ -104,6 +111,12 @@ def _measure(sides: Mapping[str, Stack], store: Store, seconds: int) -> dict[str
             "seconds": services + sum(own.values()),
         }
     return cells
+
+
+def _has_jobs() -> bool:
+    listing = ("docker", "ps", "--all", f"--filter=name=^idle{os.getpid()}", "--format={{.Names}}")
+    names = subprocess.run(listing, capture_output=True, text=True, check=True).stdout.split()
+    return not all(name.endswith("-1") for name in names)
 
 
 def _follow(events: Iterator[str], parent: Path, jobs: dict[tuple[str, str], float]) -> None:

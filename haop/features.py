@@ -43,6 +43,7 @@ FEATURES = [
     "haop.restore.machine",
     "haop.restore.drill",
     "haop.restore.tables",
+    "haop.restore.deployment",
 ]
 # The features whose hooks also work on a server that haop only observes.
 OF_ANY_SERVER = (
@@ -57,6 +58,7 @@ OF_ANY_SERVER = (
     "haop.restore.machine",
     "haop.restore.drill",
     "haop.restore.tables",
+    "haop.restore.deployment",
 )
 
 

@@ -8,6 +8,7 @@ outcome of `outcome.py`.
   `machine/` brings back the application of a lost machine. Each reads from top to bottom: choose, check,
   stage, activate, start, verify. Staging and activation are in `install.py`.
   The last three read the backups with `origin.py`, and choose among them with `lineage.py`.
+- `deployment/` takes the images, the files and the data back together.
 - `access/` sees to it that the application can log in after a restore of all data.
 - `standby.py` rebuilds a standby from a backup.
 """

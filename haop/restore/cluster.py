@@ -1,6 +1,6 @@
 """Takes a cluster that has data back to an earlier state, and keeps its present data."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 
@@ -27,6 +27,8 @@ from haop.restore.install import Destination, report_remarks, report_unlogged
 from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, Source
+from haop.steps.protect import swap
+from haop.steps.protect.runtime import ContainerRuntime
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -100,8 +102,9 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
     checks.acknowledge()
     shown = planned.recovery.remarks
     restoring, before = ClusterRestore(cluster, planned, checks, operator), application.running(cluster, checks)
-    with on_interrupt(operator.caution, lambda: restoring.interrupted):
-        assessment = restoring.run(operator.consent)
+    with on_interrupt(operator.caution, lambda: restoring.interrupted), restoring.staged():
+        restoring.activate()
+        assessment = restoring.start(operator.consent)
     report_remarks(planned.recovery, checks, operator, shown=shown)
     if removal := old_data.removal(cluster, planned.node, restoring.moved):
         checks.note(removal)
@@ -189,44 +192,64 @@ class ClusterRestore:
         self._cluster, self._plan, self._checks, self._progress = cluster, planned, checks, progress
         self._is_stopping = self._is_placed = False
         self._lost: list[str] = []  # the nodes that may return with the old data
+        self._watch, self._hold = ExitStack(), ExitStack()
         self.moved: tuple[str, str] | None = None  # the node and the folder of the old data, if the engine knows them
+        recovery = planned.recovery
+        # The archive may not have seen the latest promotion.
+        nodes = cluster.engine.observe().reachable
+        self._highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
+        self._before = recovery.repository.history
+        end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
+        self._destination = Destination(
+            cluster=cluster,
+            node=planned.node,
+            source=planned.source,
+            note=repository.restore_note(self._before, end, self._before.writer),
+            command=COMMAND,
+            skips_ids=planned.skips_ids,
+        )
 
-    def run(self, consent: up_steps.Consent) -> status.Assessment:
-        """Recover a backup while the cluster runs, replace the current data with it, and start the cluster.
+    @contextmanager
+    def staged(self) -> Iterator[None]:
+        """Recover a backup while the cluster runs. The block calls `activate`, and then `start`.
 
         Raises:
-            HaopError: the recovery failed, and nothing was changed; or `haop up` has to complete the start.
+            HaopError: the recovery failed, and nothing was changed.
         """
-        cluster, node, recovery = self._cluster, self._plan.node, self._plan.recovery
-        before = recovery.repository.history
-        with ExitStack() as watch, audited(cluster.project, "restore", node=node) as outcome, ExitStack() as hold:
-            # The archive may not have seen the latest promotion.
-            nodes = cluster.engine.observe().reachable
-            highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
-            recovery.repository = replace(recovery.repository, highest=highest)
-            end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
-            note = repository.restore_note(before, end, before.writer)
-            destination = Destination(
-                cluster=cluster,
-                node=node,
-                source=self._plan.source,
-                note=note,
-                command=COMMAND,
-                skips_ids=self._plan.skips_ids,
-            )
-            install.stage(recovery, destination, self._checks, self._progress)
+        recovery = self._plan.recovery
+        with self._watch, audited(self._cluster.project, "restore", node=self._plan.node) as outcome, self._hold:
+            recovery.repository = replace(recovery.repository, highest=self._highest)
+            install.stage(recovery, self._destination, self._checks, self._progress)
             outcome.detail = recovery.choice.summary
-            hold.enter_context(guard_hold.hold_until_primary(cluster.project))
-            with self._switching(highest, watch) as primary:
-                self.moved = install.activate(recovery, destination, self._checks, primary)
-            self._record_undone_time(before.timeline)
-            assessment = up.up(cluster, self._progress, consent)
-            if (now := assessment.status.primary) and now.name in self._lost:
-                raise HaopError(
-                    f"{now.name} has returned meanwhile with the old data, and is the primary",
-                    hint="repeat the command",
-                )
-            return assessment
+            yield
+
+    def prepare(self) -> None:
+        """Do the slow part of `activate` while the cluster runs. No job can reach the recovered data afterwards."""
+        if isinstance(self._cluster.runtime, ContainerRuntime):
+            with self._progress.step("move the recovered data beside the present ones"):
+                swap.prepare(self._cluster.runtime)
+
+    def activate(self) -> None:
+        """Put the recovered data in place of the current ones. Only a protected container runs afterwards."""
+        self._hold.enter_context(guard_hold.hold_until_primary(self._cluster.project))
+        with self._switching(self._highest, self._watch) as primary:
+            self.moved = install.activate(self._plan.recovery, self._destination, self._checks, primary)
+        self._record_undone_time(self._before.timeline)
+
+    def start(
+        self, consent: up_steps.Consent, on_writable: Callable[[Cluster], None] | None = None
+    ) -> status.Assessment:
+        """Start the cluster on the activated data. After an error, `haop up` has to complete that."""
+        assessment = up.up(self._cluster, self._progress, consent, on_writable=on_writable)
+        if (now := assessment.status.primary) and now.name in self._lost:
+            message = f"{now.name} has returned meanwhile with the old data, and is the primary"
+            raise HaopError(message, hint="repeat the command")
+        return assessment
+
+    @property
+    def is_unchanged(self) -> bool:
+        """Whether the cluster certainly has its own data still."""
+        return not self._is_stopping or not (self._is_placed or replacement.pending(self._cluster.project))
 
     @contextmanager
     def _switching(self, highest: int, watch: ExitStack) -> Iterator[str]:
@@ -264,7 +287,7 @@ class ClusterRestore:
     @property
     def interrupted(self) -> str:
         """The message for an operator who pressed Ctrl-C."""
-        if not self._is_stopping or not (self._is_placed or replacement.pending(self._cluster.project)):
+        if self.is_unchanged:
             return "nothing was changed"
         runtime = self._cluster.runtime
         replacing = not runtime.data or runtime.data.replacing(self._plan.node)

@@ -37,6 +37,7 @@ REQUIRED: Mapping[Kind, frozenset[Check]] = {
     Kind.CLUSTER: _OF_DATA | _OF_APPLICATION | {Check.PUBLICATIONS, Check.ACCESS},
     Kind.COPY: _OF_DATA,
     Kind.FROM_BACKUP: _OF_DATA | _OF_APPLICATION | {Check.ACCESS},
+    Kind.DEPLOYMENT: frozenset({Check.SNAPSHOT}),  # It may leave the database as it is.
     Kind.MACHINE: _OF_DATA | _OF_APPLICATION | {Check.OVERWRITE},
 }
 _SUBJECTS = {
@@ -92,7 +93,7 @@ class Preflight:
         self.check_backup(recovery)
         if self.kind is not Kind.COPY:  # A copy's recovery checks the room itself, and fails with code 1.
             self.run(Check.ROOM, lambda: room.for_recovery(cluster, node, recovery))
-        if self.kind is Kind.CLUSTER:
+        if self.kind in {Kind.CLUSTER, Kind.DEPLOYMENT}:
             self.run(Check.PUBLICATIONS, lambda: publications.of_lost_slots(cluster))
         if self.kind in {Kind.CLUSTER, Kind.FROM_BACKUP}:
             self.run(Check.DEPLOYMENT, lambda: deployment.of_cluster(cluster, recovery, self._operator))
@@ -114,7 +115,7 @@ class Preflight:
             self.run(Check.ROOM, lambda: room.for_clones(recovery, is_copy=self.kind is Kind.COPY))
             self.run(Check.ARCHITECTURE, lambda: indexes.of_architecture(recovery.indexes))
             self.run(Check.COLLATIONS, lambda: indexes.of_collations(recovery.indexes))
-            has_differences = Check.ACCESS in REQUIRED[self.kind] and self._review_access(recovery)
+            has_differences = self.kind not in {Kind.COPY, Kind.MACHINE} and self._review_access(recovery)
             self.confirm(has_news=has_differences)
         except Refused:
             with tolerated("the recovered data are left until the next haop up"):

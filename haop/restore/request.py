@@ -92,6 +92,15 @@ class ClusterRequest(_Request):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DeploymentRequest(_Request):
+    """Take the application back to just before a deployment."""
+
+    target: Target | None  # None: haop finds the moment before the last deployment
+    keeps_data: bool = False
+    accept_loss: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NodesRequest(_Request):
     """Restore a cluster whose nodes have lost their data."""
 
@@ -135,5 +144,12 @@ class ProductionRequest(_Request):
 
 # What `haop undo` and `haop restore` ask for.
 type Request = (
-    UndoRequest | RowsRequest | TableRequest | FileRequest | ClusterRequest | MachineRequest | ProductionRequest
+    UndoRequest
+    | RowsRequest
+    | TableRequest
+    | FileRequest
+    | ClusterRequest
+    | DeploymentRequest
+    | MachineRequest
+    | ProductionRequest
 )

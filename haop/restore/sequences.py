@@ -27,6 +27,7 @@ _NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --n
 _ANSWER_SECONDS = 120.0
 _PER_ARGUMENT = 2_000  # Linux allows 128 KiB for an argument
 _NAMES_SHOWN = 5
+_RESULT = "DO $$ BEGIN EXECUTE format('COPY pg_temp.result TO %L', current_setting('haop.result')); END $$;"
 _EMPTY_RESULT = "DO $$ BEGIN EXECUTE format('COPY (SELECT WHERE false) TO %L', current_setting('haop.result')); END $$;"
 
 
@@ -69,13 +70,36 @@ def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]
                 endpoint = _primary(cluster)
                 former = {name: _hold(cluster, endpoint, name, sessions) for name in _databases(cluster, endpoint)}
                 say("inserts wait from here on")
-                keep = query("restore/keep_sequences").format(
-                    position=query("restore/sequence_position").rstrip(), sequences=query("restore/sequences").rstrip()
-                )
-                lines = _run(cluster, node, keep, former)
+                lines = _run(cluster, node, f"{_keep_statements()}{_RESULT}\n", former)
         except HaopError as error:
             raise HaopError(f"{_NOT_KEPT}: {error.message}", hint=_NOT_KEPT_HINT) from error
         yield _warnings(lines)
+
+
+def read(cluster: Cluster, databases: Sequence[str]) -> dict[str, list[str]]:
+    """Return the primary's sequences by database, without a lock. Raises `HaopError`."""
+    endpoint, values = _primary(cluster), {}
+    for database in databases:
+        with _session(cluster, endpoint, database) as link:
+            values[database] = _values(link)
+    return values
+
+
+def advance_staged(cluster: Cluster, node: str, former: Mapping[str, Sequence[str]]) -> list[str]:
+    """Advance the sequences of the restored data beside `node` to those that `read` has given; return the warnings."""
+    return _warnings(_run(cluster, node, f"{_keep_statements()}{_RESULT}\n", former))
+
+
+def advance(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> None:
+    """Do the same on the primary, while no client writes."""
+    endpoint = _primary(cluster)
+    with _session(cluster, endpoint, cluster.accounts.admin.database) as link:
+        present = {name for (name,) in link.execute(query("addons/unreplicated/databases"))}
+    for database in present & former.keys():
+        with _session(cluster, endpoint, database) as link:
+            link.execute("SET synchronous_commit = local; SET session_replication_role = replica")
+            link.execute("SELECT set_config('haop.former', %s, false)", [" ".join(former[database])])
+            link.execute(_keep_statements())
 
 
 def skip_ahead(cluster: Cluster, node: str, progress: Progress) -> None:
@@ -121,10 +145,19 @@ def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitSta
         link = stack.enter_context(_session(cluster, endpoint, database))
         link.execute("BEGIN")
         link.execute(query("restore/hold_sequences"))
-        link.execute(query("restore/sequence_position"))
-        rows = link.execute(query("restore/sequences")).fetchall()
+        values = _values(link)
         sessions.enter_context(stack.pop_all())
-    return [f"{oid}:{name}:{last}" for oid, name, last in rows]
+    return values
+
+
+def _values(link: BoundedConnection) -> list[str]:
+    link.execute(query("restore/sequence_position"))
+    return [f"{oid}:{name}:{last}" for oid, name, last in link.execute(query("restore/sequences"))]
+
+
+def _keep_statements() -> str:
+    position, sequences = (query(f"restore/{name}").rstrip() for name in ("sequence_position", "sequences"))
+    return query("restore/keep_sequences").format(position=position, sequences=sequences)
 
 
 def _run(cluster: Cluster, node: str, statements: str, former: Mapping[str, Sequence[str]]) -> list[str]:

@@ -164,8 +164,8 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
 
     outcome = restore(stack, "restore", "cluster", "--to-time", stack.target)
     assert found_by_index(stack, "words") == WORDS
-    earlier = json.loads((stack.folder / follow(stack, outcome, "deployment") / "compose.yaml").read_text())
-    assert earlier["services"]["app"]["environment"] == {"RELEASE": "1"}
+    (hint,) = (remark["hint"] for remark in outcome["missing"] if remark["check"] == "deployment")
+    assert "haop restore deployment --to-time" in hint
 
     stack.haop("down")  # While its services run, haop would replace the new data as those of any cluster.
     stack.docker("compose", "rm", "--stop", "--force", "db")

@@ -10,10 +10,11 @@ from dataclasses import replace
 from itertools import chain
 
 from haop.backup.changes import definitions, row_counts
-from haop.backup.changes.model import Change, Query
+from haop.backup.changes.model import Addition, Change, Query
 from haop.backup.changes.reading import Reading
 from haop.backup.changes.rows import RowChanges
 from haop.backup.changes.subjects import Locate, Subjects
+from haop.backup.changes.tables import UNKNOWN
 from haop.model.lsn import Lsn
 
 
@@ -31,6 +32,12 @@ class Classifier:
         rows = RowChanges(self._subjects, self._locate, defined).of(row_counts.parse(self._reading.rows))
         for change in heapq.merge(chain.from_iterable(defined.values()), rows, key=_position):
             yield replace(change, is_repair=True) if _position(change) in self._subjects.repairs else change
+
+    def additions(self) -> Iterator[Addition]:
+        """Yield the commits that have created or renamed a table or an index, except in haop's own database."""
+        for database, position, time in self._reading.additions:
+            if (location := self._locate(Lsn(position), time)) and self._subjects.subject(database, UNKNOWN, position):
+                yield Addition(location.commit, time, location.undone)
 
     def _definitions(self) -> dict[int, list[Change]]:
         """Return the changes of definitions, by the position of their commit."""

@@ -45,6 +45,7 @@ class Effects:
     dropped_schemas: list[Row] = field(default_factory=list)
     dropped_database: int | None = None
     is_unexplained: bool = False  # files were removed, but the file of pg_class is unknown
+    has_addition: bool = False  # it has created a table or an index that is not temporary, or renamed a table
     is_repair: bool = False  # haop's file of an undo or a move back has run
 
 
@@ -103,6 +104,9 @@ class Interpreter:
         effects.dropped_tables += self._deleted_types // 2  # a table has a row type and an array type
         effects.parts = [each for each in parts if each.row.oid] or self._unlisted_part(parts)
         effects.is_repair = self._is_repair(records)
+        effects.has_addition |= any(not row.has_no_file for row in self._created.keys() - {*effects.deleted}) and (
+            not effects.rewritten or bool(effects.created_tables)  # A rewrite gives its table a new TOAST table.
+        )
         return self._discard_new_relations() or effects.is_repair
 
     def _is_repair(self, records: Sequence[Record]) -> bool:
@@ -243,6 +247,7 @@ class Interpreter:
             case SystemCatalog.TYPE, _ if self._maybe_renamed:
                 self._catalog.mark_uncertain(SystemCatalog.CLASS, effects.position, self._maybe_renamed, effects.locked)
                 self._updated[self._maybe_renamed] = None
+                effects.has_addition |= not (self._maybe_renamed.has_no_file or effects.rewritten)
                 self._maybe_renamed = None
             case SystemCatalog.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
                 self._last_table.is_table = False

@@ -12,7 +12,7 @@ from functools import partial
 from haop.backup import choice, clock_steps, commands
 from haop.backup.changes import names, start
 from haop.backup.changes.classify import Classifier
-from haop.backup.changes.model import Change, Listing, Query, TableName, Transaction, Unread, by_commit
+from haop.backup.changes.model import Addition, Change, Listing, Query, TableName, Transaction, Unread, by_commit
 from haop.backup.changes.names import FIRST_USER_OID, NameList, SystemCatalog
 from haop.backup.changes.own import is_own
 from haop.backup.changes.reading import Reading
@@ -58,6 +58,7 @@ def find(cluster: Cluster, query: Query, progress: Progress) -> Iterator[Listing
             changes=heapq.merge(*search.changes, key=lambda change: change.time),
             unread=sorted(search.unread, key=lambda period: period.since),
             unknown_names=_unknown_names(query, lists),
+            additions=search.additions,
             closed_databases=[
                 each.name
                 for each in names.merged(lists)
@@ -160,6 +161,7 @@ class _Search:
         self._histories = Histories(found)
         self._until = min(filter(None, (query.until, SYSTEM_CLOCK.now())))
         self.changes: list[Iterator[Change]] = []
+        self.additions: list[Addition] = []
         self.unread: list[Unread] = []
 
     def run(self, say: Callable[[str], None]) -> None:
@@ -239,7 +241,9 @@ class _Search:
         if until and clock_steps.runs_backwards(self._service, rest, until):
             until = None
         reading = self._reading(history, wal, first, until, say)
-        self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())
+        classifier = Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit))
+        self.changes.append(classifier.changes())
+        self.additions += classifier.additions()
         if times := [each.time for each in reading.transactions if each.is_unexplained]:
             reason = "a database's catalogue was rewritten by VACUUM FULL before its names were recorded"
             self._add_unread(reading.first_commit, times[-1], reason)

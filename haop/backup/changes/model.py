@@ -113,6 +113,14 @@ def by_commit(changes: Iterator[Change]) -> Iterator[Transaction]:
         yield Transaction(commit, time, own[0].database, own)
 
 
+class Addition(NamedTuple):
+    """A commit that has created or renamed a table or an index. That destroys nothing, so it is no `Change`."""
+
+    commit: Commit
+    time: datetime
+    undone: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Unread:
     """A period whose changes are unknown."""
@@ -133,6 +141,7 @@ class Listing:
     changes: Iterator[Change]  # the oldest first; a busy table has millions, so they are not kept in memory
     unread: Sequence[Unread]
     unknown_names: Sequence[str]  # the tables and the database of the query that no list of names has
+    additions: Sequence[Addition] = ()
     closed_databases: Sequence[str] = ()  # their tables have no names: the monitoring role may not connect
     # By the OID of each database: the OIDs of its present tables, without partitions and those that a restore made.
     present_tables: Mapping[int, Mapping[TableName, int]] = field(default_factory=dict)

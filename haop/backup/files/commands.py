@@ -30,7 +30,7 @@ def take_snapshot(
     try:
         before = task.status.read()
         repairs = full and bool(before.damage) and _drop_damaged_data(task, operator)
-        with operator.step("back up the application's files") as report, _turn(task, report):
+        with operator.step("back up the application's files") as report, in_turn(task, report):
             taken = task.take_snapshot(databases, report, name=name, rereads=full, repairs=repairs, checks=not repairs)
         if repairs:
             _complete_repair(task, operator)
@@ -81,7 +81,8 @@ def acknowledge(store: StatusStore) -> tuple[Contents, ...]:
 
 
 @contextmanager
-def _turn(task: Task, report: Report) -> Iterator[None]:
+def in_turn(task: Task, report: Report) -> Iterator[None]:
+    """Wait until no other process takes a snapshot, and let none begin one during the block."""
     while True:
         with task.turn() as is_free:
             if is_free:

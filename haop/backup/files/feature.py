@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from haop.backup.files.task import Task
     from haop.system.dialogue import Operator
 
-_LOOK_SECONDS = 30.0
+_LOOK_SECONDS, _RECONNECT_SECONDS = 30.0, 5.0
 _START_SECONDS = 30.0  # A deployment makes a snapshot due while the image may still be creating an empty database.
 
 
@@ -72,10 +72,10 @@ class FileBackupFeature(Feature):
             StatusStore.of(project).update(lambda old: Status(emptied=old.emptied))
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        """Return the thread with the schedule of the snapshots."""
+        """Return the threads with the schedule of the snapshots, and with the watch for new containers."""
         if not archive_with_files(cluster.project.spec.sidecars):
             return {}
-        return {"file backup": _run_schedule}
+        return {"file backup": _run_schedule, "container starts": _record_starts}
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Return the problems of the snapshots, and the mounts that they lack."""
@@ -249,6 +249,19 @@ def _run_schedule(cluster: Cluster, until: threading.Event) -> None:
         elif task := of_project.task(cluster.project, cluster.secrets.values):
             schedule.run_due_jobs(task, [ClusterBackups(cluster)])
             _report_to_health_check(cluster, task)
+
+
+def _record_starts(cluster: Cluster, until: threading.Event) -> None:
+    from haop.backup.files import starts
+
+    since = time.time()
+    while not until.is_set():
+        with suppress(HaopError):  # Other threads report a Docker that does not answer.
+            for event in starts.events(since, until):
+                since = event["timeNano"] / 1e9
+                if task := task_of(cluster):
+                    starts.record(event, task.stack, cluster.project.records)
+        until.wait(_RECONNECT_SECONDS)
 
 
 def _report_to_health_check(cluster: Cluster, task: Task) -> None:

@@ -20,17 +20,14 @@ from haop.backup.files.protocol import (
     JOB_MARK,
     WORK,
     Attach,
+    Check,
     Fetch,
-    FindDeleted,
-    FindFiles,
-    ListSnapshots,
-    ReadManifest,
-    Restore,
-    Settle,
+    Inspect,
+    Prune,
+    Repair,
     SnapshotsLost,
-    Swap,
+    Take,
 )
-from haop.backup.files.survey import Survey
 from haop.backup.store.remote import Store, kibibytes
 from haop.clients.docker import combined_image, compose, file_jobs, file_workers
 from haop.clients.docker.containers import IDENTITY, Containers
@@ -187,9 +184,7 @@ class FileRepository:
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
     ) -> file_workers.Worker:
-        is_reading = isinstance(
-            job, ListSnapshots | ReadManifest | Restore | Survey | FindDeleted | FindFiles | Swap | Settle | Fetch
-        )
+        is_reading = not isinstance(job, Inspect | Attach | Take | Prune | Repair | Check)
         if not is_reading:
             name, cache = container_name(self.cluster), cache_volume(self.cluster)
             file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})
@@ -243,7 +238,7 @@ class SharedContainer:
         writable: Mapping[str, str] | None = None,
     ) -> T:
         """Run a job that does not write to the repository, as `FileRepository.run` does."""
-        if read_only or not self._writable or (writable and writable != self._writable):
+        if read_only or (writable and writable != self._writable):
             self.close()
             return self._repository.run(job, result, report, read_only=read_only, writable=writable)
         if self._running:

@@ -1,11 +1,13 @@
 """What each snapshot says about itself. The paths and the names of the fields are a stored format. Pure."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+import hashlib
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 
-from haop.application.docker_record import DockerRecord
+from haop.application.docker_record import DockerRecord, service_of
+from haop.application.mount_names import COMPOSE_FOLDER
 from haop.model.application_report import Image
 
 ROOT = "/files"  # of each snapshot
@@ -100,6 +102,28 @@ class Manifest:
     def databases(self) -> tuple[str, ...]:
         """The services of all databases."""
         return (self.database, *self.further_databases) if self.database else ()
+
+    @property
+    def folder(self) -> str:
+        """The Compose folder without symbolic links; empty if the snapshot lacks it."""
+        return next((mount.location for mount in self.mounts if mount.name == COMPOSE_FOLDER), "")
+
+    @property
+    def service_versions(self) -> dict[str, tuple[str, str]]:
+        """The image's ID and the digest of the settings of each recorded service, without the databases."""
+        services = sorted({*map(service_of, self.docker.all_containers)} & self.images.keys() - {*self.databases})
+        return {service: (self.images[service].id, self.settings.get(service, "")) for service in services}
+
+    @property
+    def version(self) -> str:
+        """A digest that changes with each deployment, but not if the same containers are created again."""
+        return hashlib.sha256(ascii((self.folder, self.service_versions)).encode()).hexdigest()[:16]
+
+    def with_removed(self, earlier: Manifest, services: Sequence[str]) -> Manifest:
+        """Add what an earlier manifest has recorded of these services, which have no container now."""
+        settings = {service: digest for service, digest in earlier.settings.items() if service in services}
+        record = self.docker.with_removed(earlier.docker, services)
+        return replace(self, docker=record, settings={**settings, **self.settings})
 
     def mount_of(self, path: str) -> Mount:
         """Return the innermost mount that has this path of the snapshot."""

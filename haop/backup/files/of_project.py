@@ -35,16 +35,25 @@ def task(project: Project, variables: Mapping[str, str]) -> Task | None:
         tags[REHEARSAL] = "yes"
     if project.spec.has_link:
         tags[PAIRED] = "yes"
-    # The guard cannot read the project folder, so the stack comes from the selection, and not from `stack_of`.
-    manifest = selection.manifest
     return Task(
-        stack=Stack(as_renamed(ComposeProject(**manifest.project), project), tuple(map(Database, manifest.databases))),
+        stack=_stack(project, selection),
         repository=repository(project, variables),
         selection=selection,
         archive=archive,
         status=StatusStore.of(project),
         tags=tags,
     )
+
+
+def stack(project: Project) -> Stack | None:
+    """Return the stack whose files this machine backs up, or has backed up."""
+    return _stack(project, selection) if (selection := SELECTION.read(project)) else None
+
+
+def _stack(project: Project, selection: Selection) -> Stack:
+    """The guard cannot read the project folder, so the stack comes from the selection, and not from `stack_of`."""
+    manifest = selection.manifest
+    return Stack(as_renamed(ComposeProject(**manifest.project), project), tuple(map(Database, manifest.databases)))
 
 
 def task_for_command(project: Project, variables: Mapping[str, str], operator: Operator) -> Task | None:

@@ -26,6 +26,7 @@ WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start,
 INTERIM, DEPLOYED = "interim", "deployed"  # It is one between the hourly ones; it is the first after a deployment.
 ATTACHMENT, ATTACHED_FILE = "attachment", "/attachment"  # This is an image or a dump; see `attachments.py`.
 DUMPED_FILES = "dumped-files"  # the number of live files that its dumps replace
+VERSION = "version"  # `Manifest.version`
 NEEDS = "needs"  # the IDs of `Manifest.needed_snapshots`, joined by "+"
 
 
@@ -274,3 +275,66 @@ class Settle:
     top: str
     only: str
     kept: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CompareVersion:
+    """Compare the present files with those of an earlier version. The result is `Differences`.
+
+    The container has each mount at its path in the snapshots, and all paths are those of the snapshots.
+    """
+
+    manifest: Manifest  # of `data`
+    data: Snapshot  # the last one before the deployment
+    code: Snapshot  # for mounted code, which was in use at once; it is older than the deployment's checkout
+    folder: Snapshot  # for the files from which the earlier containers were made
+    until: float  # A file that has not changed since then is as the earlier version has left it.
+    checkout_until: float  # A later change of a file beside the Compose files was no part of the deployment.
+    only_code: bool
+    skipped: tuple[str, ...]  # patterns
+    tracked: tuple[str, ...]  # by git
+    texts: tuple[str, ...] = ()  # the files of `folder` whose content is wanted
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Differences:
+    """The paths that a return to an earlier version changes."""
+
+    code: tuple[str, ...] = ()  # changed or deleted
+    new_code: tuple[str, ...] = ()
+    changed: tuple[str, ...] = ()  # uploads and other data
+    deleted: tuple[str, ...] = ()  # likewise
+    databases: tuple[str, ...] = ()  # folders and SQLite files, which go back as a whole
+    texts: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StageVersion:
+    """Download the files that differ, and write down what `InstallVersion` has to do. The result is `Differences`."""
+
+    comparison: CompareVersion
+    tops: tuple[str, ...]  # the container's mounts
+    replaces_changed: bool
+    databases: tuple[str, ...]  # of `Differences`
+    loaded: Mapping[str, str]  # see `Restore`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstallVersion:
+    """Put the staged files into place; after a kill it goes on. The result is `Installed`."""
+
+    tops: tuple[str, ...]
+    saved_at: float  # A file that was written later is in no snapshot, and so stays.
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    left: tuple[str, ...]  # files that were written after `saved_at`
+    lost: tuple[str, ...]  # mounts whose staged files somebody has deleted
+
+
+@dataclass(frozen=True, slots=True)
+class DiscardVersion:
+    """Delete the staged files."""
+
+    tops: tuple[str, ...]

@@ -118,6 +118,16 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Start:
+    """The first start of a container of the stack."""
+
+    at: float
+    container: str  # its ID
+    image: str  # the ID with which Compose has labelled it
+    is_one_off: bool  # of `docker compose run`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Replacement:
     """A `haop restore file --replace` that has begun."""
 
@@ -146,6 +156,12 @@ REPLACEMENT = Record(
     "file-replacement.json",
     Replacement,
     about="The `haop restore file --replace` that has begun, and the containers that it has stopped.",
+)
+STARTS = Record(
+    "container-starts.json",
+    tuple[Start, ...],
+    about="When the application's last containers first started, which tells when a new version began to write.",
+    deleted=Deleted.WITH_DATA,
 )
 SELECTION = Record(
     "file-backup.json",

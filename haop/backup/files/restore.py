@@ -180,7 +180,7 @@ def run(
     """
     dumps = {volume: f"/dumps/{volume}" for volume in (loaded or {}).values()}
     for place in targets:
-        _create(place)
+        create(place)
     folders = mount_points(targets)
     user, group = operator_ids(Docker())
     job = Restore(
@@ -219,7 +219,7 @@ def run(
     return replace(done, kept=sorted(kept))
 
 
-def _create(place: Place) -> None:
+def create(place: Place) -> None:
     """Create a volume, or the folders above a path; Docker would give those to root, and open them to all users."""
     docker, parent = Docker(), Path(place.location).parent
     if place.is_volume:

@@ -119,6 +119,29 @@ app.command()(changes)
 
 @app.command()
 @Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+def deployments(
+    ctx: typer.Context,
+    last: Annotated[int, typer.Option(min=1, metavar="COUNT", help="How many to list.")] = 10,
+    as_json: JsonOption = False,
+) -> None:
+    """List the application's deployments, with the command that takes each one back.
+
+    A deployment gives a service another image or other settings, or comes from another folder. haop finds them in the
+    snapshots of the application's files, and their migrations in the archived WAL.
+
+    \b
+    Examples:
+      haop backup deployments
+      haop backup deployments --last 30 --json
+    """
+    from haop.cli.output.deployments import result
+    from haop.restore.deployment import overview
+
+    show(result(overview.find(open_cluster(ctx), last, Terminal())), as_json)
+
+
+@app.command()
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def verify(
     ctx: typer.Context,
     ids: Annotated[list[str] | None, typer.Argument(metavar="[BACKUP]...", help="Default: all.")] = None,

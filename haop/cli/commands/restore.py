@@ -48,7 +48,8 @@ _RESTORES = Policy(
 )
 _WHICH = Hint(
     "to find the mistake: haop backup changes; for changed rows: haop undo COMMIT; else: haop restore rows TABLE, "
-    "haop restore table NAME, haop restore file PATH, haop restore cluster, or haop restore machine FILE",
+    "haop restore table NAME, haop restore file PATH, haop restore deployment, haop restore cluster, or "
+    "haop restore machine FILE",
     "restore",
 )
 _WHICH_APPLIES = Hint(
@@ -89,6 +90,10 @@ def carry_out(ctx: typer.Context, request: Request, *, yes: bool, as_json: bool)
             from haop.cli.commands import restore_cluster
 
             restore_cluster.cluster(ctx, request, Policy.of(up), yes=yes, as_json=as_json)
+        case requests.DeploymentRequest():
+            from haop.cli.restore.deployment import deployment as take_back
+
+            take_back(ctx, request, yes=yes, as_json=as_json)
         case requests.MachineRequest():
             from haop.cli.commands import restore_machine
 
@@ -165,7 +170,7 @@ def undo(
     {"": _WHICH, "--undo --table --schema": _WHICH_APPLIES, habits.ANY_OPTION: _WHICH}
 )  # Recovery files of earlier releases name options that are gone.
 def restore(ctx: typer.Context) -> None:
-    """Get a table, a file, the whole cluster or a lost machine back.
+    """Get a table, a file, a deployment, the cluster or a lost machine back.
 
     To find a mistake and the command that mends it: haop backup changes. For changed or deleted rows: haop undo. Each
     restore ends with what came back, and with what is missing or unknown.
@@ -176,6 +181,7 @@ def restore(ctx: typer.Context) -> None:
     Examples:
       haop restore table public.orders --before 0/7A3F120
       haop restore file ./uploads/logo.png --to-time "yesterday 14:00"
+      haop restore deployment
       haop restore cluster --to-time "2026-01-31 12:00"
       haop restore machine shop-recovery.env
     """
@@ -384,6 +390,41 @@ def cluster(
         keeps_sequences=keep_sequences,
         dry_run=dry_run,
     )
+    carry_out(ctx, request, yes=yes, as_json=as_json)
+
+
+@app.command(cls=RestoreCommand)
+@_RESTORES
+def deployment(
+    ctx: typer.Context,
+    before: BeforeOption = None,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    keep_data: Annotated[
+        bool, typer.Option("--keep-data", help="Only the images and the folder; every row stays.")
+    ] = False,
+    accept_loss: AcceptLossOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Take the application back to just before its last deployment.
+
+    The images, the Compose folder, the mounts and the database go back together. --yes discards later commits only
+    with a target, which the plan prints. For an earlier deployment: haop backup deployments.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+
+    \b
+    Examples:
+      haop restore deployment
+      haop restore deployment --keep-data --yes
+      haop restore deployment --to-name before-release-42
+    """
+    from haop.restore.request import DeploymentRequest
+
+    target = parse_target(to_time, to_name, None, before, latest=False) if has_target(ctx.params) else None
+    request = DeploymentRequest(target=target, keeps_data=keep_data, accept_loss=accept_loss, dry_run=dry_run)
     carry_out(ctx, request, yes=yes, as_json=as_json)
 
 

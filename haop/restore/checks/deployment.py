@@ -4,8 +4,8 @@ One after the target expects other data. One shortly before it may have made the
 because an application migrates only after its container has been created.
 """
 
-import os
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 
 from haop.backup.files.choice import Choice, moment
 from haop.backup.files.manifest import Manifest
@@ -15,7 +15,6 @@ from haop.model.application_report import Image
 from haop.model.text import elapsed_seconds, plural
 from haop.restore import compose_service
 from haop.restore.checks import versions
-from haop.restore.checks.snapshot import file_command
 from haop.restore.checks.versions import History, Update, Version
 from haop.restore.outcome import Remark, Verdict
 from haop.system.progress import Progress
@@ -41,7 +40,7 @@ def of_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
         return
     if later := [version for version in versions.present(cluster, database) if (version.created_at or 0) > at]:
         message = f"{_deployment(later, 'created again')}; if that was a new version, it may expect other rows"
-        yield Remark(Verdict.NOTE, message)
+        yield Remark(Verdict.NOTE, message, "to take a deployment back as a whole: haop restore deployment")
 
 
 def of_snapshot(chosen: Choice) -> Iterator[Remark]:
@@ -50,15 +49,15 @@ def of_snapshot(chosen: Choice) -> Iterator[Remark]:
         yield Remark(Verdict.MISSING, "the files and the images are newer than the database")
 
 
-def of_machine(chosen: Choice, manifest: Manifest, history: History, folder: str) -> Iterator[Remark]:
-    """Name the updates shortly before a lost machine's target. Their images are those that come back into `folder`."""
+def of_machine(chosen: Choice, manifest: Manifest, history: History) -> Iterator[Remark]:
+    """Name the updates shortly before a lost machine's target. Their images are those that come back."""
     if chosen.is_late:
         return
     # Only the WAL has the time of an LSN, and the snapshot precedes it. A restore point's own snapshot follows it.
     at = chosen.snapshot.ended if chosen.until is None else max(chosen.until, chosen.snapshot.began)
     for service in sorted(manifest.images.keys() - {manifest.database}):
         created_at = manifest.deployed_at.get(service)
-        version = Version(service=service, image=manifest.images[service], created_at=created_at, folder=folder)
+        version = Version(service=service, image=manifest.images[service], created_at=created_at)
         if update := versions.last_update(version, history, since=at - _MIGRATION_SECONDS, until=at):
             yield _of_update(update, version, at, is_time_known=chosen.until is not None)
 
@@ -109,12 +108,10 @@ def _of_update(update: Update, version: Version, at: float, *, is_time_known: bo
         return Remark(Verdict.NOTE, f"{subject}, and has {_pinned(version.image)} now")
     if not update.earlier:
         return Remark(Verdict.NOTE, f"{subject}, as a new service; {_REPEATS}")
-    folder = _as_typed(version.folder or update.folder)
     return Remark(
         Verdict.MISSING if at - update.at <= _MIGRATION_SECONDS else Verdict.NOTE,
         f"{subject}; {_REPEATS}; the earlier image is {_pinned(update.earlier)}",
-        f"if the update was the mistake, keep {version.service} stopped until it has the earlier or a corrected image; "
-        f"this puts the earlier folder beside the present one: {file_command(folder, int(update.at))}",
+        f"if the update was the mistake, {_way_back(update.at)}",
     )
 
 
@@ -132,9 +129,7 @@ def _of_later(later: Sequence[Version], earlier: Manifest | None, at: float) -> 
         yield Remark(
             Verdict.MISSING,
             message,
-            "if its migrations were right, run them again; otherwise keep it stopped, and deploy the earlier folder, "
-            "which this puts beside the present one: "
-            f"{file_command(_as_typed(changed[0].folder or earlier.project['folder']), at)}",
+            f"if its migrations were right, run them again; otherwise {_way_back(at)}",
         )
     elif not (earlier and earlier.configurations) and (created := [version for version in later if version.created_at]):
         yield _of_unknown_version(_deployment(created, "created again"), created)
@@ -169,6 +164,6 @@ def _pinned(image: Image) -> str:
     return image.published[0] if image.published else f"{image.name} ({image.id.removeprefix('sha256:')[:12]})"
 
 
-def _as_typed(folder: str) -> str:
-    """Return a folder as `haop restore file` takes it in the current folder."""
-    return "." if os.path.realpath(folder) == os.path.realpath(os.curdir) else folder
+def _way_back(at: float) -> str:
+    time = datetime.fromtimestamp(at).astimezone().isoformat()
+    return f"take the images, the files and the database back together: haop restore deployment --to-time {time}"

@@ -37,7 +37,6 @@ class Version:
     service: str
     image: Image
     created_at: float | None = None  # of its container
-    folder: str = ""
     configuration: str = ""  # Compose's hash
     settings: str = ""  # haop's own digest
     has_rehashed_mounts: bool = False  # Compose 5 hashes a bind mount differently than its predecessors
@@ -54,7 +53,6 @@ class Update:
     at: float
     image: Image
     earlier: Image | None  # None: the service was new
-    folder: str  # of the application before that
 
 
 class History(Protocol):
@@ -93,7 +91,7 @@ def last_update(version: Version, history: History, *, since: float, until: floa
         created_at, image = manifest.deployed_at.get(service), manifest.images[service]
     while created_at and created_at > since and (before := history.at(created_at)):
         if service not in before.images or before.images[service].id != image.id:
-            return Update(created_at, image, before.images.get(service), before.project["folder"])
+            return Update(created_at, image, before.images.get(service))
         earlier = before.deployed_at.get(service)
         created_at = earlier if earlier and earlier < created_at else None
     return None
@@ -172,7 +170,6 @@ def _version(docker: Docker, service: str, details: Details) -> Version:
         service=service,
         image=image,
         created_at=_seconds(details["Created"]),
-        folder=labels.get(f"{_COMPOSE}.project.working_dir", ""),
         configuration=labels.get(CONFIGURATION, ""),
         settings=containers.settings_digest(details),
         has_rehashed_mounts=has_bind_mount and major.isdecimal() and int(major) >= 5,

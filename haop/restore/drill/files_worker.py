@@ -8,7 +8,6 @@ import hashlib
 import json
 import os
 import random
-import re
 import stat
 import sys
 from collections import Counter
@@ -25,11 +24,10 @@ from haop.backup.files.manifest import ROOT
 from haop.backup.files.protocol import REPAIRED, WORK, Check
 from haop.backup.files.worker import backend, maintenance
 from haop.backup.files.worker.repositories import Repositories
-from haop.backup.files.worker.restic import FAILED, Restic, literal
+from haop.backup.files.worker.restic import FAILED, Restic, as_listed, literal
 from haop.backup.store.remote import Store
 from haop.core.state.record import converted
 from haop.errors import HaopError
-from haop.system import programs
 
 JOB_FILE, STORE_VARIABLE = "drill.json", "HAOP_DRILL_STORE"
 _SAMPLES = "/dev/shm/samples"  # noqa: S108 - the container's own memory
@@ -142,8 +140,7 @@ class Comparison:
         status = os.lstat(path)
         if stat.S_ISDIR(status.st_mode) and node["type"] == "dir":
             names = os.listdir(path)  # noqa: PTH208 - pathlib takes five times as long
-            # restic's JSON has the replacement character for each byte that is no UTF-8.
-            self._open.append((node["path"], {_as_listed(each): f"{path}/{each}" for each in names}))
+            self._open.append((node["path"], {as_listed(each): f"{path}/{each}" for each in names}))
         elif not stat.S_ISREG(status.st_mode):
             return
         elif not self._is_old(status):
@@ -165,7 +162,7 @@ class Comparison:
         for path in self._open.pop()[1].values():
             with suppress(OSError):  # production has removed it
                 if self._has_files(path):
-                    (self.result.missing if self._is_old(os.lstat(path)) else self.result.newer).add(_as_listed(path))
+                    (self.result.missing if self._is_old(os.lstat(path)) else self.result.newer).add(as_listed(path))
 
     def _is_old(self, status: os.stat_result) -> bool:
         return status.st_ctime < self._job.began
@@ -189,10 +186,6 @@ class Comparison:
         return any(not any(is_in(path, each) for each in self._skipped) for path in paths)
 
 
-def _as_listed(name: str) -> str:
-    return re.sub("[\udc80-\udcff]", "\ufffd", name)
-
-
 def _checksum(path: str) -> bytes:
     with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
@@ -201,13 +194,7 @@ def _checksum(path: str) -> bytes:
 def compare(repositories: Repositories, job: Compare) -> Compared:
     """List the snapshot beside production's files, then restore a sample, and compare its checksums."""
     restic, comparison = repositories.holding(job.snapshot), Comparison(job)
-
-    def receive(line: str) -> None:
-        if line.startswith("{") and (node := json.loads(line)).get("struct_type") == "node":
-            comparison.visit(node)
-
-    environment = {"RESTIC_CACHE_DIR": f"{WORK}/cache", **restic.backend.environment}
-    programs.watch(("restic", "--json", *restic.backend.options, "ls", job.snapshot), receive, environment=environment)
+    restic.walk(job.snapshot, comparison.visit)
     if chosen := comparison.finish():
         included = (f"--include={literal(each)}" for each in chosen)
         restic.run("restore", job.snapshot, f"--target={_SAMPLES}", *included, accepted=[FAILED])

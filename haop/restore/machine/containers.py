@@ -65,7 +65,7 @@ class Recreation:
         names_place = has_moved and any(
             _NAMES_PLACE.search(Path(file).read_bytes()) for file in filter(os.path.exists, project.files)
         )
-        for_compose = [name for name, keys in services.items() if names_place or _has_injected_files(keys, config)]
+        for_compose = [name for name, keys in services.items() if names_place or has_injected_files(keys, config)]
         return cls(manifest=manifest, renaming=renaming, image_names=names, for_compose=for_compose)
 
     def create_networks_and_volumes(self, operator: Operator) -> Iterator[str]:
@@ -138,7 +138,7 @@ def _declared_names(
     return names
 
 
-def _has_injected_files(service: Mapping[str, Any], config: Mapping[str, Any]) -> bool:
+def has_injected_files(service: Mapping[str, Any], config: Mapping[str, Any]) -> bool:
     """Return whether Compose copies a secret or a config into the service's container, which Docker does not show."""
     return any(
         "file" not in config[kind][use["source"]] for kind in ("secrets", "configs") for use in service.get(kind, ())

@@ -46,7 +46,7 @@ def check_updates(files: FileRestore, checks: Preflight, operator: Operator) -> 
     """Check whether the snapshot's images may repeat a migration that the target precedes."""
     if not (stored := files.stored).is_latest:
         history = StoredSnapshots(stored.repository, stored.snapshots, operator)
-        remarks = deployment.of_machine(stored.chosen, stored.manifest, history, files.site.folder)
+        remarks = deployment.of_machine(stored.chosen, stored.manifest, history)
         checks.run(Check.DEPLOYMENT, lambda: remarks)
 
 

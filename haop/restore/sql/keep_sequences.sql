@@ -1,5 +1,5 @@
--- Advances the sequences of a restored database to the numbers that haop.former lists as OID:NAME:LAST. Writes a line for
--- each to the file haop.result: "raised", "same", or "unknown" and its name. PostgreSQL 15 and newer. A sequence is found by its OID, in case it
+-- Advances the sequences of a restored database to the numbers that haop.former lists as OID:NAME:LAST. The temporary
+-- table result gets a line for each: "raised", "same", or "unknown" and its name. PostgreSQL 15 and newer. A sequence is found by its OID, in case it
 -- was renamed, and by its name, in case it was created anew.
 {position}
 CREATE TEMP TABLE result AS
@@ -22,4 +22,3 @@ SELECT CASE
     WHEN (last - pg_temp.position(oid, seqincrement)) * seqincrement > 0 THEN 'raised ' || setval(oid, last::bigint)
     ELSE 'same' END
 FROM highest;
-DO $$ BEGIN EXECUTE format('COPY pg_temp.result TO %L', current_setting('haop.result')); END $$;

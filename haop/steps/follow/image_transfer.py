@@ -33,7 +33,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     if name := next((each for each in (image.name, own_name) if images.has_same_image(docker, each, image)), None):
         return name
     with progress.step(f"get the image {image.name}") as report:
-        found = _fetch(docker, remote, image, report)
+        found = fetch(docker, remote, image, report)
         is_free = not ("@" in image.name or docker.has_image(image.name))
         name = image.name if found == image.name or is_free else own_name
         if name != found:
@@ -46,7 +46,7 @@ def provide(docker: Docker, remote: ImageOrigin | None, image: Image, name: str,
     if "@" in name:  # only a pull gives an image its digest
         compose.pull(name, None, report, image.platform)
     else:
-        docker.tag(_fetch(docker, remote, image, report), name)
+        docker.tag(fetch(docker, remote, image, report), name)
 
 
 def provide_for_idle_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
@@ -67,7 +67,7 @@ def provide_for_idle_service(remote: Remote, image: ServiceImage, project: Compo
         operator.warn(f"this machine lacks the image of {image.service}: {error.reason}", hint)
 
 
-def _fetch(docker: Docker, remote: ImageOrigin | None, image: Image, report: Callable[[str], None]) -> str:
+def fetch(docker: Docker, remote: ImageOrigin | None, image: Image, report: Callable[[str], None]) -> str:
     """Find the image on this machine, in its registry, or on the other machine. Returns a reference to it."""
     if found := images.find_local(docker, image):
         return found

@@ -95,7 +95,7 @@ class ObservingEngine(Nodes):
         from haop.steps.protect import provisional, setup, swap  # noqa: PLC0415 - `haop status` needs none of them
 
         if SWAP.exists(self.project):
-            with progress.step("end the interrupted restore"):
+            with progress.step("end the restore, and set the former data aside"):
                 swap.resume(self.runtime)
         names = [name for name in services if not isinstance(self.spec.sidecars[name], RunsGuard)]
         if started := [name for name in names if self.runtime.state(name).state is not State.RUNNING]:

@@ -35,17 +35,25 @@ _START_SECONDS = 60.0
 _WORK_PREFIX = "pgsql_tmp_haop_"  # base backups skip names that begin with pgsql_tmp
 
 
+def prepare(runtime: ContainerRuntime) -> None:
+    """Move the data that a restore has left in haop's volume beside those that the container still serves."""
+    try:
+        with _cancelled_on_error(runtime):
+            _fill(runtime)
+    finally:
+        helpers.remove_volume(runtime.stack.containers, runtime.staging_volume)
+
+
 def replace_data(runtime: ContainerRuntime) -> None:
-    """Start the container on the data that a restore has left in haop's volume, and keep its old data in another.
+    """Start the container on the restored data. `resume` then moves the old data into a volume of their own.
 
     The present configuration files and passwords stay, unless the container has other data. The restore names those
     that differ, and gives the application's roles the passwords of its containers afterwards.
     """
-    try:
-        with _cancelled_on_error(runtime):
-            swap = _fill(runtime)
-    finally:
-        helpers.remove_volume(runtime.stack.containers, runtime.staging_volume)
+    if volumes.exists(runtime.stack.containers.client, runtime.staging_volume):
+        prepare(runtime)
+    swap = SWAP.read(runtime.stack.project)
+    assert swap, "the data are prepared"
     _complete(runtime, swap)
 
 
@@ -70,6 +78,7 @@ def resume(runtime: ContainerRuntime) -> None:
         _keep_old_data(runtime, swap)
     elif not _cancel(runtime, swap):
         _complete(runtime, swap)
+        _keep_old_data(runtime, swap)
 
 
 def _swap_in_volume(runtime: ContainerRuntime) -> Swap | None:
@@ -95,7 +104,7 @@ def _new_swap(runtime: ContainerRuntime) -> Swap:
     return Swap(volume=data.volume, path=data.path, stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
 
 
-def _fill(runtime: ContainerRuntime) -> Swap:
+def _fill(runtime: ContainerRuntime) -> None:
     """Move the restored files into the container's volume, beside the data that it may still serve."""
     project, swap = runtime.stack.project, _new_swap(runtime)
     examined, inside = runtime.server.examine(), runtime.server.client()
@@ -109,7 +118,6 @@ def _fill(runtime: ContainerRuntime) -> Swap:
         _LOG.warning(
             "pg_wal is a link: the restored WAL goes into the data directory, and the old WAL stays where it is"
         )
-    return swap
 
 
 @contextmanager
@@ -145,7 +153,6 @@ def _complete(runtime: ContainerRuntime, swap: Swap) -> None:
         if not (_start(runtime, swap) and swap.verifiers):
             _LOG.warning("the roles start with the passwords of the restored moment; set a later one with ALTER ROLE")
         SWAP.write(runtime.stack.project, replace(swap, is_over=True, verifiers={}))
-    _keep_old_data(runtime, swap)
 
 
 def _require_no_other_server(runtime: ContainerRuntime, swap: Swap) -> None:

@@ -1,5 +1,7 @@
 """The routines and the faults of which a history is made."""
 
+import random
+import re
 import secrets
 import time
 from collections.abc import Callable
@@ -18,6 +20,15 @@ from tests.journeys.twins.hosts import POSTGRES
 _BACKUP, _OFFSITE = f"{CLUSTER}-backup-1", f"{CLUSTER}-offsite-1"
 _SNAPSHOTS = "/haop-files/"  # restic's part of the store; the other names are encrypted
 _BASE_BACKUP_BYTES = 500_000
+_STEPS_OF_RETURN = (
+    "save the present state",
+    "download the earlier files",
+    "stop app",
+    "data are kept until",
+    "put the files into place",
+    "create the earlier containers",
+    "start the application",
+)
 _SIGNAL_RECEIVER = (
     'for each in /proc/[0-9]*; do if grep -qsx pg_receivewal "$each/comm"; then kill -{} "${{each#/proc/}}"; fi; done'
 )
@@ -39,6 +50,25 @@ def deploy_in_new_folder(owner: Owner) -> None:
         machine.run(f"rm -r {former}")
         owner.require("up --yes")
         machine.run("docker compose up --detach")
+
+
+def take_deployment_back(owner: Owner) -> None:
+    """A release migrates and converts the uploads. haop is killed during the return, and the owner repeats it."""
+    machine, shown = owner.machine, "docker inspect --format '{{.Image}}' shop-app-1; cat image/release"
+    rows = "sql 'SELECT md5(array_agg(id ORDER BY id)::text) FROM orders'"
+    owner.take_snapshot()
+    before = machine.run(f"{shown}; {rows}"), machine.uploads()
+    machine.run(f"""
+        echo bad >image/release; docker compose up --detach --build
+        sql 'ALTER TABLE orders RENAME id TO number' 'DELETE FROM orders WHERE number % 7 = 0'
+        app sh -c 'for upload in {FILES}/*/upload-*; do if [ -e $upload ]; then echo converted >$upload; fi; done'
+        {"docker image prune --force" if owner.stack.image == "stored" else ""}""")
+    plan = machine.haop("restore deployment --dry-run").stdout
+    command = re.search(r"haop (restore deployment --to-time \S+ --yes)", plan)[1]
+    machine.kill_haop(command, after=random.Random(str(owner.stack)).choice(_STEPS_OF_RETURN))
+    owner.require(command)
+    if (machine.run(f"{shown}; {rows}"), machine.uploads()) != before:
+        owner.violations.append("other application: it is not as it was before the deployment")
 
 
 def add_mount(owner: Owner, source: str | None, name: str) -> None:
@@ -231,6 +261,7 @@ OF_FILES = {
     "emptied-folder": partial(empty_mount, name="invoices"),
     "replaced-volume": replace_volume,
     "database-password": change_database_password,
+    "returned-deployment": take_deployment_back,
 }
 OF_SECRETS = {
     "store-password": change_store_password,

@@ -36,7 +36,8 @@ def drawn(seed: int) -> History:
     steps = []
     for name in names:
         step = [name, *["snapshot"] * (name in actions.OF_FILES), *[LOSS] * (name == lost_after)]
-        if chance.random() < (0.5 if name == lost_after else 0.2):
+        # A return reads from the store, and stores an image there.
+        if chance.random() < (0.5 if name == lost_after else 0.2) and name != "returned-deployment":
             # haop cannot see a removal, and the test no upload, in a store that is down.
             needs_store = name in actions.REMOVALS or name == "killed-upload"
             step.insert(0, "slow-store" if needs_store else chance.choice([*actions.STORE_FAULTS]))

@@ -87,6 +87,17 @@ class Machine:
             self.kept_file = self.run(f"cd {self.haops_folder}; cat {advice[1]}") + "\n"
         return done
 
+    def kill_haop(self, command: str, after: str) -> None:
+        """Run a command, and kill it when it has reported a step. The lines of its plan are indented."""
+        self._say(f"haop {command} is killed after: {after}")
+        self.run(f"""
+            cd {self.haops_folder}; {shlex.quote(self._python)} -m haop {command} >/srv/owner/printed 2>&1 &
+            until grep -v '^  ' /srv/owner/printed | grep -q {shlex.quote(after)}; do
+                kill -0 $! || {{ cat /srv/owner/printed; exit 1; }}
+                sleep 0.1
+            done
+            kill -KILL $!""")
+
     def promise(self) -> Promise:
         """Ask haop what a loss of this machine would cost."""
         at, status = time.time(), self.status()

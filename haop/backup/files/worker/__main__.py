@@ -24,6 +24,8 @@ from haop.backup.files.worker import (
     restore,
     snapshot,
     swap,
+    version_comparison,
+    version_staging,
 )
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
@@ -41,6 +43,8 @@ _READING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.FindDeleted: deleted.find,
     protocol.Check: maintenance.check,
     protocol.Fetch: attachment.fetch,
+    protocol.CompareVersion: version_comparison.compare,
+    protocol.StageVersion: version_staging.stage,
 }
 _WRITING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.Inspect: repositories.inspect,
@@ -53,6 +57,8 @@ _WITHOUT_REPOSITORY: dict[type, Callable[[Any], object]] = {
     protocol.FindFiles: swap.find_files,
     protocol.Swap: swap.swap,
     protocol.Settle: swap.settle,
+    protocol.InstallVersion: version_staging.install,
+    protocol.DiscardVersion: version_staging.discard,
 }
 
 

@@ -93,6 +93,16 @@ class Restic:
         listed = (entry for each in output.documents if isinstance(each, list) for entry in each)
         return sorted(map(_snapshot, listed), key=lambda each: each.began)
 
+    def walk(self, snapshot: str, visit: Callable[[dict[str, Any]], None]) -> None:
+        """Pass each entry of a snapshot to `visit`, depth-first. A million entries would not fit into memory."""
+
+        def receive(line: str) -> None:
+            if line.startswith("{") and (node := json.loads(line)).get("struct_type") == "node":
+                visit(node)
+
+        environment = {"RESTIC_CACHE_DIR": f"{WORK}/cache", **self.backend.environment}
+        programs.watch(("restic", "--json", *self.backend.options, "ls", snapshot), receive, environment=environment)
+
     def remove_all_locks(self) -> None:
         """Remove the locks of all machines. A lost machine's lock would refuse snapshots or prunes for 30 minutes."""
         self.run("unlock", "--remove-all", accepted=[NO_REPOSITORY, NO_KEY])
@@ -150,6 +160,11 @@ def literal(path: str) -> str:
     /a \[1]/\*
     """
     return re.sub(r"[\\*?[]", r"\\\g<0>", path)
+
+
+def as_listed(name: str) -> str:
+    """Return a name as restic's JSON has it: with the replacement character for each byte that is no UTF-8."""
+    return re.sub("[\udc80-\udcff]", "\ufffd", name)
 
 
 def _require_room(folder: Path | None) -> None:

@@ -42,7 +42,7 @@ def run(repositories: Repositories, job: Restore) -> RestoredFiles:
     stagings = {staging_for(Path(each.folder), each.only) for each in job.placements}
     attempt = f"{job.snapshot[:8]}-{job.until if job.following else 0}"
     mounts = [
-        _MountRestore(repositories, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)
+        MountRestore(repositories, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)
     ]
     keeps_downloads = job.is_resumable
     try:
@@ -68,7 +68,7 @@ def _prepare_staging(staging: Path, attempt: str | None) -> None:
         staging.mkdir(mode=0o700)
 
 
-class _MountRestore:
+class MountRestore:
     def __init__(self, repositories: Repositories, job: Restore, placement: Placement, subfolder: str) -> None:
         self._repositories, self._job, self._placement = repositories, job, placement
         self._shared_staging = staging_for(Path(placement.folder), placement.only)
@@ -78,7 +78,7 @@ class _MountRestore:
     @property
     def _journals(self) -> tuple[str, ...]:
         """The suffixes of the files that belong to the wanted one: SQLite applies any journal that it finds."""
-        is_file = self._staged("files", self._wanted).is_file()
+        is_file = self.staged("files", self._wanted).is_file()
         return SQLITE_JOURNALS if is_file and self._job.manifest.has_database_at(str(self._wanted)) else ()
 
     def download(self, uploads: Sequence[str], result: RestoredFiles) -> bool:
@@ -100,15 +100,15 @@ class _MountRestore:
                 self._refill(refill, f"full-{number}", result)
             except HaopError as error:  # damage to an old snapshot must not cost all other files
                 result.unfilled[refill.path] = error.message
-        for path in (self._staged("files", self._path / each) for each in self._placement.closed):
+        for path in (self.staged("files", self._path / each) for each in self._placement.closed):
             if os.path.lexists(path) and path.parent.resolve() == path.parent:  # the data directory has moved since
                 shutil.rmtree(path) if is_folder(path) else path.unlink()
-        return os.path.lexists(self._staged("files", self._wanted))
+        return os.path.lexists(self.staged("files", self._wanted))
 
     def install(self, result: RestoredFiles) -> None:
         """Move the staged files that are missing into place, or leave all of them for a swap."""
         placement, job = self._placement, self._job
-        top, wanted = self._staged("files", self._path), self._staged("files", self._wanted)
+        top, wanted = self.staged("files", self._path), self.staged("files", self._wanted)
         if (job.manifest.user, job.manifest.group) != (job.user, job.group):
             self._give_to_operator(top)
         result.is_folder = is_folder(wanted)
@@ -128,7 +128,7 @@ class _MountRestore:
         whole = set[Path]()
         if not (placement.only or job.only_additions):
             inner = (each for each in job.manifest.database_paths if PurePosixPath(each).is_relative_to(self._path))
-            whole = {self._staged("files", each) for each in inner} | {top / ".git"}
+            whole = {self.staged("files", each) for each in inner} | {top / ".git"}
             result.kept += self._additional_code(top, target)
         result.kept += merge(top, target, whole)
 
@@ -139,13 +139,13 @@ class _MountRestore:
         """
         job = replace(self._job, snapshot=refill.snapshot, manifest=refill.manifest, following=None, refills=())
         placement = Placement(path=refill.source, folder=self._placement.folder)
-        earlier = _MountRestore(self._repositories, job, placement, str(self._staging / part))
-        full, later = earlier._staged("files", refill.source), self._staged("files", refill.path)
+        earlier = MountRestore(self._repositories, job, placement, str(self._staging / part))
+        full, later = earlier.staged("files", refill.source), self.staged("files", refill.path)
         if not earlier.download((), result) or later.parent.resolve() != later.parent:
             raise HaopError("its path is missing, or leads through a symbolic link")
         if os.path.lexists(later):
             inner = (each for each in self._job.manifest.database_paths if is_in(each, refill.path))
-            databases = {self._staged("files", each) for each in inner}
+            databases = {self.staged("files", each) for each in inner}
             for database in (each for each in databases if os.path.lexists(full / each.relative_to(later))):
                 for suffix in SQLITE_JOURNALS if database.is_file() else ():
                     Path(f"{database}{suffix}").unlink(missing_ok=True)
@@ -170,7 +170,8 @@ class _MountRestore:
                     f"{folder}/{each}" for each in files if is_code(each) and not os.path.lexists(staged / each)
                 )
 
-    def _staged(self, part: str, path: PurePosixPath | str) -> Path:
+    def staged(self, part: str, path: PurePosixPath | str) -> Path:
+        """Return where a path of the snapshot is downloaded. The part "files" has what gets installed."""
         return self._staging / part / PurePosixPath(path).relative_to(self._path.parent)
 
     def _download(self, snapshot: str, path: str, part: str, *selection: str) -> None:
@@ -187,7 +188,7 @@ class _MountRestore:
         for snapshot in {*holders.values()}:
             self._download(snapshot, sqlite_copy_path(str(self._path)), f"sqlite-{snapshot}", f"--include={pattern}")
         for path, snapshot in holders.items():
-            plain, copy = self._staged("files", path), self._staged(f"sqlite-{snapshot}", path)
+            plain, copy = self.staged("files", path), self.staged(f"sqlite-{snapshot}", path)
             journals = [each for suffix in SQLITE_JOURNALS if (each := Path(f"{plain}{suffix}")).is_file()]
             if plain.resolve() != plain or not plain.is_file() or not copy.is_file():
                 continue
@@ -202,7 +203,7 @@ class _MountRestore:
         for service, dump in self._job.manifest.dumps.items():
             if not PurePosixPath(dump.folder).is_relative_to(self._path):
                 continue
-            top, folder = self._staged("files", dump.top), self._staged("files", dump.folder)
+            top, folder = self.staged("files", dump.top), self.staged("files", dump.folder)
             if not folder.is_dir() or folder.resolve() != folder:
                 continue
             if dump.rdb_file and (top / dump.rdb_file).is_file():
@@ -214,12 +215,12 @@ class _MountRestore:
     def _add_uploads(self, paths: Sequence[str]) -> None:
         if not (paths and self._job.following):
             return
-        file, top = Path(WORK, "patterns"), self._staged("uploads", self._path)
+        file, top = Path(WORK, "patterns"), self.staged("uploads", self._path)
         file.write_text(additions.patterns([each.removeprefix(str(self._path.parent)) for each in paths]), "utf-8")
         self._download(self._job.following, str(self._path), "uploads", f"--include-file={file}")
-        additions.keep_only(top, {str(self._staged("uploads", each)) for each in paths}, self._job.until)
+        additions.keep_only(top, {str(self.staged("uploads", each)) for each in paths}, self._job.until)
         if top.is_dir() and any(top.iterdir()):
-            merge(top, self._staged("files", self._path), ())
+            merge(top, self.staged("files", self._path), ())
 
     def _give_to_operator(self, top: Path) -> None:
         """Give the former operator's files to this one, except in a mount whose service runs as that user."""

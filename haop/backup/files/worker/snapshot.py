@@ -13,7 +13,6 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from haop.application.docker_record import DockerRecord
 from haop.application.mount_names import is_anonymous
 from haop.backup.files import emptied
 from haop.backup.files.emptied import Contents
@@ -24,6 +23,7 @@ from haop.backup.files.protocol import (
     PREVIOUS,
     REPLACES,
     STAGING,
+    VERSION,
     ReadManifest,
     StructureCheck,
     Take,
@@ -57,7 +57,7 @@ def take(repositories: Repositories, job: Take) -> Taken:
     lost += emptied.of_databases(job.contents, contents, {*rewritten} & _dumped_mounts(job.manifest), lost)
     lacking = emptied.still_lacking([*job.emptied, *lost], contents)
     manifest = replace(
-        job.manifest,
+        _with_removed_services(repositories, job),
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
         problems=(*problems, *(each.loss for each in lacking)),
         full_at={each.name: each.at for each in sorted(lacking, key=lambda each: each.files) if each.at},
@@ -65,11 +65,11 @@ def take(repositories: Repositories, job: Take) -> Taken:
         path_checksums={each.name: each.checksums for each in contents if each.checksums},
         sqlite_files=(*copied, *reused),
         earlier_copies=reused,
-        docker=_with_removed_services(repositories, job),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
     live = sum(found.count(dump.folder) for dump in manifest.dumps.values() if dump.snapshot)
     tags = {**job.tags, NEEDS: "+".join(manifest.needed_snapshots), DUMPED_FILES: str(live or "")}
+    tags[VERSION] = manifest.version
     options = (
         *(f"--tag={key}={value}" for key, value in tags.items() if value),
         *(f"--exclude={literal(each)}" for each in (*skipped, *found.devices)),
@@ -101,13 +101,13 @@ def _dumped_mounts(manifest: Manifest) -> set[str]:
     return {manifest.mount_of(dump.top).name for dump in manifest.dumps.values() if dump.snapshot}
 
 
-def _with_removed_services(repositories: Repositories, job: Take) -> DockerRecord:
+def _with_removed_services(repositories: Repositories, job: Take) -> Manifest:
     """Keep the values from the shell and the networks' settings in the snapshots after `docker compose down`."""
     if job.removed_services and (previous := job.tags.get(PREVIOUS)):
         with suppress(HaopError):  # The files matter more, and a check reports the damage.
             earlier = listing.read_manifest(repositories, ReadManifest(previous))
-            return job.manifest.docker.with_removed(earlier.docker, job.removed_services)
-    return job.manifest.docker
+            return job.manifest.with_removed(earlier, job.removed_services)
+    return job.manifest
 
 
 def _store(

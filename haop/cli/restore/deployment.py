@@ -1,0 +1,39 @@
+"""Carries out `haop restore deployment`."""
+
+import typer
+
+from haop.cli.dialogue import Terminal
+from haop.cli.opening import open_cluster
+from haop.cli.output import outcome as screens
+from haop.cli.output import show
+from haop.model.text import one_line
+from haop.restore.deployment import plan, procedure
+from haop.restore.deployment.records import BEGUN_RETURN
+from haop.restore.outcome import Kind, Remark, RestoreOutcome, Verdict
+from haop.restore.preflight import Preflight
+from haop.restore.request import DeploymentRequest
+
+
+def deployment(ctx: typer.Context, request: DeploymentRequest, *, yes: bool, as_json: bool) -> None:
+    """Complete or cancel an interrupted return; unless it is completed, take the application back."""
+    terminal = Terminal(yes)
+    checks = Preflight(Kind.DEPLOYMENT, terminal)
+    cluster = open_cluster(ctx, changing=None if request.dry_run else "restore")
+    if begun := BEGUN_RETURN.read(cluster.project):
+        if request.dry_run:
+            show(screens.plan(checks, [f"complete or cancel the interrupted restore of {begun.summary}"]), as_json)
+            return
+        if outcome := procedure.go_on(cluster, begun, checks, terminal):
+            show(screens.result(outcome), as_json)
+            return
+        terminal.caution("the interrupted return is cancelled")
+    planned = plan.make(cluster, request, checks, terminal)
+    if request.dry_run:
+        lines = [f"nothing: {planned}"] if isinstance(planned, str) else planned.lines()
+        show(screens.plan(checks, [*map(one_line, lines)]), as_json)
+    elif isinstance(planned, str):
+        remark = Remark(Verdict.NOTE, f"nothing was changed: {planned}")
+        show(screens.result(RestoreOutcome(kind=Kind.DEPLOYMENT, restored=(), remarks=[remark])), as_json)
+    else:
+        planned = plan.agreed(planned, cluster.project.spec.name, terminal)
+        show(screens.result(procedure.run(cluster, planned, checks, terminal)), as_json)

@@ -1,0 +1,180 @@
+"""Chooses the state to which the application returns: a moment of the database, and the snapshots that fit it."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+
+from haop.backup import choice, commands
+from haop.backup.changes import listing
+from haop.backup.choice import Target
+from haop.backup.files.choice import moment as shown_time
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.protocol import DEPLOYED, NAME, Snapshot
+from haop.core.cluster import Cluster
+from haop.errors import Refused
+from haop.model.hint import Hint
+from haop.restore.deployment import overview
+from haop.restore.deployment.commits import MIGRATION_SECONDS
+from haop.restore.deployment.history import History, Step
+from haop.restore.deployment.moment import Moment
+from haop.restore.deployment.overview import Deployment
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.dialogue import Operator
+
+_CHECKOUT_SECONDS = 3600  # Mounted code that has changed so shortly before a deployment is a part of it.
+_LIST = "to list the deployments: haop backup deployments"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sources:
+    """The snapshots from which the files come; `CompareVersion` explains the fields."""
+
+    data: Snapshot
+    code: Snapshot
+    folder: Snapshot
+    until: float
+    checkout_until: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Destination:
+    """An earlier state of the whole application."""
+
+    title: str
+    target: Target  # of the database
+    at: float  # the time of that target
+    sources: Sources
+    manifest: Manifest  # of `sources.data`
+    deployment: Deployment | None  # the first one after it, unless a return came first
+    is_way_back: bool = False  # It is the state from before an earlier return.
+
+
+def before_last(cluster: Cluster, history: History, operator: Operator, *, keeps_data: bool) -> Destination | str:
+    """Return the state before the last deployment, or why nothing is to be done. Asks if the moment is in doubt."""
+    next_at = None
+    for step in history.steps():
+        if step.is_deployment:
+            break
+        next_at = step.created_at
+    else:
+        raise Refused(
+            "the snapshots show no deployment: no service has got another image or other settings",
+            hint=Hint("for a restore point: --to-name NAME; for only the database: haop restore cluster", "restore"),
+        )
+    if history.present.version != step.after.version and next_at and history.returns.periods:
+        return f"the deployment of {shown_time(step.created_at)} is taken back already; {_LIST}"
+    history.pause()
+    deployment = overview.examine(cluster, step, next_at, operator)
+    moment = deployment.moments[-1] if keeps_data else _chosen(deployment, operator)
+    title = f"{shown_time(moment.at)}, {moment.reason}"
+    target = Target(time=datetime.fromtimestamp(moment.at, UTC))
+    return _within(history, step, deployment, target=target, at=moment.at, title=title)
+
+
+def at_target(cluster: Cluster, history: History, target: Target, operator: Operator) -> Destination:
+    """Return the state at a target. Between a deployment's start and its migration, that has the earlier version."""
+    history.pause()
+    at, title = _time_and_title(cluster, target, operator)
+    own = [snapshot for snapshot in history.snapshots if target.name and snapshot.tags.get(NAME) == target.name]
+    if own and target.name in history.returns.points:
+        return _exactly(own, target, at, title, history, is_way_back=True)
+    step, deployment = None, None
+    for earlier in history.steps():
+        if earlier.created_at <= at:
+            if earlier.is_deployment and at < earlier.created_at + MIGRATION_SECONDS:
+                history.pause()
+                last = overview.examine(cluster, earlier, step.created_at if step else None, operator)
+                if at <= max(last.timing.started_at + 1e-6, last.migrated_at or 0):
+                    step, deployment = earlier, last
+            break
+        step = earlier
+    if not step:
+        if own:  # The application may have been deployed by changing mounted code.
+            return _exactly(own[-1:], target, at, title, history, is_way_back=False)
+        hint = Hint(f"{_LIST}; to take back only the database: haop restore cluster", "restore")
+        raise Refused(f"no deployment follows {title}", hint=hint)
+    if step.is_deployment and not deployment:
+        history.pause()
+        deployment = overview.examine(cluster, step, None, operator)
+    return _within(history, step, deployment, target=target, at=at, title=title)
+
+
+def sources_of(
+    run: Sequence[Snapshot], until: float, deployed_at: float, own: Snapshot | None = None
+) -> Sources | None:
+    """Choose among the snapshots of a version, for files as of `until`; None if all are later. Pure.
+
+    Only the snapshot that follows the creation of the containers is sure to have no checkout of the next version.
+    """
+    complete = [snapshot for snapshot in run if snapshot.ended <= until or snapshot == own]
+    if not complete:
+        return None
+    folder = next((snapshot for snapshot in reversed(complete) if DEPLOYED in snapshot.tags), complete[0])
+    before_checkout = (snapshot for snapshot in complete if snapshot.ended <= deployed_at - _CHECKOUT_SECONDS)
+    code = max((folder, *before_checkout), key=lambda snapshot: snapshot.began)
+    return Sources(data=complete[-1], code=code, folder=folder, until=until, checkout_until=deployed_at + 1)
+
+
+def _within(
+    history: History, step: Step, deployment: Deployment | None, *, target: Target, at: float, title: str
+) -> Destination:
+    """Return the state at a target, with the version that the step has ended."""
+    named = (snapshot for snapshot in step.earlier if target.name and snapshot.tags.get(NAME) == target.name)
+    own = max(named, key=lambda snapshot: snapshot.began, default=None)
+    # A one-off container may convert uploads before its first commit.
+    until = min(at, deployment.timing.first_at) if deployment else at
+    deployed_at = deployment.timing.started_at if deployment else step.created_at
+    if not (sources := sources_of(step.earlier, until, deployed_at, own)):
+        first = step.earlier[0].ended
+        hint = Hint(f"its first snapshot ended at {shown_time(first)}: {overview.command(math.ceil(first))}", "restore")
+        raise Refused(f"no snapshot has the application of {title}", hint=hint)
+    manifest = history.manifest(sources.data)
+    return Destination(title=title, target=target, at=at, sources=sources, manifest=manifest, deployment=deployment)
+
+
+def _exactly(
+    own: Sequence[Snapshot], target: Target, at: float, title: str, history: History, *, is_way_back: bool
+) -> Destination:
+    """Return the state of a restore point. A return takes its second snapshot while the application is stopped."""
+    last = own[-1]
+    running = {service for snapshot in own for service in history.manifest(snapshot).running}
+    return Destination(
+        title=title,
+        target=target,
+        at=at,
+        sources=Sources(data=last, code=last, folder=last, until=last.began, checkout_until=2**53),
+        manifest=replace(history.manifest(last), running=tuple(sorted(running))),
+        deployment=None,
+        is_way_back=is_way_back,
+    )
+
+
+def _chosen(deployment: Deployment, operator: Operator) -> Moment:
+    """Return the only moment, or the one that the operator chooses."""
+    moments = deployment.moments
+    if len(moments) == 1:
+        return moments[0]
+    operator.announce(f"haop cannot tell where {deployment.title} began to write:")
+    for number, moment in enumerate(moments, start=1):
+        operator.tell([f"{number}. {shown_time(moment.at)}, {moment.reason}", f"   {overview.command(moment.at)}"])
+    hint = Hint("run the command of the right moment; to see the changes: haop backup changes", "restore")
+    if operator.assumes_yes or not operator.can_answer:
+        raise Refused("the moment before the deployment is in doubt", hint=hint)
+    numbers = {str(number): moment for number, moment in enumerate(moments, start=1)}
+    if not (chosen := numbers.get(operator.prompt("Back to which moment?"))):
+        raise Refused("that is none of these numbers", hint=hint)
+    return chosen
+
+
+def _time_and_title(cluster: Cluster, target: Target, operator: Operator) -> tuple[float, str]:
+    backups = commands.contents(cluster)
+    title = choice.find_route(backups, target, SYSTEM_CLOCK.now()).title
+    if target.time:
+        return target.time.timestamp(), title
+    if target.before:
+        with listing.between(cluster, target.before, target.before, operator) as commits:
+            return next(commits).time.timestamp() - 1e-6, title
+    points = [point.at for point in backups.points if point.name == target.name]
+    time = (points or [backup.ended for backup in backups.backups if backup.id == target.name])[-1]
+    return time.timestamp(), title

@@ -1,0 +1,47 @@
+"""The hooks that report a version which was taken back, and runs again."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.project import Project
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+from haop.model.status import ClusterStatus
+from haop.restore.deployment.records import BEGUN_RETURN, RETURNS
+
+
+class DeploymentFeature(Feature):
+    def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
+        """Return a warning if a service runs an image that was taken back."""
+        if BEGUN_RETURN.exists(cluster.project) or not (services := _with_bad_image(cluster.project)):
+            return ()
+        hint = Hint("to take it back again: haop restore deployment; if you want it now: haop acknowledge", "restore")
+        message = f"the version that was taken back runs again: {', '.join(services)}"
+        return [Finding(code="bad-version-back", severity=Severity.WARNING, message=message, hint=hint)]
+
+    def acknowledge(self, project: Project) -> Iterable[str]:
+        """Accept that the version which was taken back runs again."""
+        if not ((services := _with_bad_image(project)) and (returns := RETURNS.read(project))):
+            return ()
+        RETURNS.write(project, replace(returns, bad_images={}))
+        return [f"the return to the earlier version of {', '.join(services)}"]
+
+
+def _with_bad_image(project: Project) -> list[str]:
+    if not ((returns := RETURNS.read_if_intact(project)) and returns.bad_images):
+        return []
+    from haop.backup.files import of_project  # noqa: PLC0415 - `haop status` loads this module
+
+    containers = stack.observe().containers if (stack := of_project.stack(project)) else ()
+    return sorted(
+        {
+            f"{listed['Labels']['com.docker.compose.service']} ({returns.bad_images[listed['ImageID']]})"
+            for listed in containers
+            if listed["ImageID"] in returns.bad_images and listed["State"] in {"running", "restarting"}
+        }
+    )
+
+
+FEATURE = DeploymentFeature()

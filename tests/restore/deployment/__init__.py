@@ -1,0 +1,1 @@
+"""`haop restore machine`, on one Docker engine that forgets the lost stack."""

@@ -1,0 +1,160 @@
+"""Which deployments the snapshots show, where each began to write, and what a return loses. No container runs."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.application.docker_record import DockerRecord
+from haop.backup.changes.model import Change, Kind
+from haop.backup.commit import Commit
+from haop.backup.files.manifest import Manifest, Mount
+from haop.backup.files.protocol import DEPLOYED, Snapshot
+from haop.backup.files.records import Start
+from haop.model.application_report import Image
+from haop.model.lsn import Lsn
+from haop.restore.deployment import commits, destination, history, moment
+from haop.restore.deployment.commits import Work
+from haop.restore.deployment.moment import Timing
+from haop.restore.deployment.records import Returns
+
+pytestmark = pytest.mark.quick
+
+START = 10_000
+
+
+def work(at, table="orders", kind=Kind.INSERTED, rows=1):
+    place = {"commit": Commit(Lsn(1)), "timeline": 1, "time": datetime.fromtimestamp(at, UTC), "database_oid": 5}
+    return Work(
+        at=at, changes=[Change(kind=kind, database="shop", table=("public", table), oid=len(table), rows=rows, **place)]
+    )
+
+
+def altered(at):
+    return work(at, kind=Kind.COLUMNS_CHANGED, rows=None)
+
+
+def snapshot(at, **tags):
+    return Snapshot(id=str(at), began=at, ended=at + 5, cluster_id="own", tags=tags)
+
+
+def manifest(folder="/srv/shop", **services):
+    """Each service is the ID of its image and the time of its container, which is also that container's ID."""
+    labels = {"com.docker.compose.oneoff": "False", "com.docker.compose.image": "of the first release"}
+    containers = tuple(
+        {"Id": str(at), "Image": image, "Config": {"Labels": {**labels, "com.docker.compose.service": name}}}
+        for name, (image, at) in services.items()
+    )
+    return Manifest(
+        project={},
+        project_name="shop",
+        database="db",
+        user=0,
+        group=0,
+        mounts=(Mount(name=".", source=".", location=folder),),
+        images={
+            name: Image(name=name, id=image, fingerprint="", published=()) for name, (image, _) in services.items()
+        },
+        deployed_at={name: at for name, (_, at) in services.items()},
+        docker=DockerRecord(containers=containers),
+    )
+
+
+def step(before, after, periods=()):
+    created_at = max(after.deployed_at.values())
+    return history.between(
+        [snapshot(created_at - 50)], snapshot(created_at + 30), before, after, Returns(periods=periods)
+    )
+
+
+@pytest.mark.parametrize(
+    ("timing", "written", "moments"),
+    [
+        ({}, [work(START - 1), altered(START + 2), work(START + 9)], [START]),
+        ({}, [work(START - 1), work(START + 9)], [START]),
+        ({}, [altered(START - 20), altered(START - 18)], [START - 20, START]),
+        ({}, [Work(at=START - 20, adds=True)], [START - 20, START]),
+        ({}, [altered(START - 600), altered(START - 20)], [START - 600, START - 20, START]),
+        ({}, [altered(START - 600), altered(START + 2)], [START]),
+        ({"built_at": START - 60}, [altered(START - 600)], [START]),
+        ({"previous_at": START - 610}, [altered(START - 600)], [START]),
+        ({"previous_at": START - 20}, [altered(START - 5)], [START - 5, START]),
+        ({"one_off_at": START - 30}, [work(START - 99), work(START - 25), altered(START - 20)], [START - 20]),
+        ({"one_off_at": START - 30}, [work(START - 20, "django_migrations"), work(START - 9)], [START - 20]),
+        ({"one_off_at": START - 30}, [work(START - 99), work(START - 25)], [START]),
+        (
+            {"one_off_at": START - 30},
+            [work(START - 99), work(START - 25, kind=Kind.UPDATED, rows=5000), altered(START - 20)],
+            [START - 25, START - 20],
+        ),
+    ],
+)
+def test_moment_is_before_the_new_versions_first_commit_or_in_doubt(timing, written, moments):
+    found = moment.candidates(Timing(**{"previous_at": 0, "started_at": START, **timing}), written)
+    assert [round(candidate.at) for candidate in found] == moments
+    assert all(candidate.at <= at for candidate, at in zip(found, moments, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("starts", "started_at", "one_off_at"),
+    [
+        ([], START, None),
+        ([(START + 10, str(START), "of the first release", False)], START + 10, None),
+        ([(START - 40, "run", "2", True), (START + 10, str(START), "2", False)], START + 10, START - 40),
+        ([(START - 40, "run", "of the first release", True)], START, None),
+        ([(50, "taken back before", "2", False)], START, None),
+    ],
+)
+def test_only_a_start_with_the_new_image_or_container_counts(starts, started_at, one_off_at):
+    seen = [Start(at=at, container=id_, image=image, is_one_off=is_one_off) for at, id_, image, is_one_off in starts]
+    timing = moment.timing(step(manifest(web=("1", 100)), manifest(web=("2", START))), seen, 0)
+    assert (timing.started_at, timing.one_off_at) == (started_at, one_off_at)
+
+
+def test_same_containers_again_and_another_image_of_the_database_are_the_same_version():
+    first = manifest(web=("1", 100), db=("17.1", 90))
+    assert manifest(web=("1", 200), db=("17.2", 190)).version == first.version
+    assert first.version not in {manifest(web=("2", 100)).version, manifest("/srv/2", web=("1", 100)).version}
+
+
+@pytest.mark.parametrize(
+    ("service", "seconds", "is_one"), [("worker", 60, True), ("worker", 900, False), ("web", 60, False)]
+)
+def test_services_that_one_update_replaces_are_one_deployment(service, seconds, is_one):
+    old = {"web": ("1", 100), "worker": ("1", 101)}
+    half = old | {"web": ("2", START)}
+    new = manifest(**half | {service: ("3", START + seconds)})
+    whole = history.joined(step(manifest(**old), manifest(**half)), step(manifest(**half), new))
+    assert (whole and (whole.services, whole.created_at)) == (({"web", "worker"}, START) if is_one else None)
+
+
+@pytest.mark.parametrize(
+    ("periods", "is_deployment"), [([(START - 3, START + 9)], False), ([(START - 60, START - 40)], True)]
+)
+def test_return_is_no_deployment_but_an_update_right_after_it_is(periods, is_deployment):
+    assert step(manifest(web=("2", 100)), manifest(web=("1", START)), periods).is_deployment == is_deployment
+
+
+def test_folder_is_that_of_the_containers_and_uploads_are_the_last_before_the_deployment():
+    run = [snapshot(100), snapshot(200, **{DEPLOYED: "yes"}), snapshot(5000), snapshot(START - 60), snapshot(START - 2)]
+    sources = destination.sources_of(run, START, START)
+    assert (sources.folder.began, sources.code.began, sources.data.began) == (200, 5000, START - 60)
+    assert destination.sources_of(run, 101, START) is None
+
+
+def test_loss_counts_the_commits_by_table_without_the_first_migration():
+    written = [
+        altered(START + 2),
+        work(START + 3, "django_migrations"),
+        work(START + 3.5),
+        work(START + 4, "auth_permission", rows=4),
+        work(START + 60, rows=2),
+        work(START + 70, "carts", Kind.DELETED, 7),
+        altered(START + 600),
+        Work(at=START + 700, adds=True, is_undone=True),
+    ]
+    loss = commits.counted(written, [], migration_until=START + 3600)
+    assert (loss.migration_commits, loss.commits, loss.has_altered) == (3, 4, True)
+    assert loss.tables == {
+        "public.orders in shop": {Kind.INSERTED: 3, Kind.COLUMNS_CHANGED: 1},
+        "public.carts in shop": {Kind.DELETED: 7},
+    }
