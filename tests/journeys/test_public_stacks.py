@@ -53,7 +53,10 @@ def test_stack_returns_as_docker_has_shown_it(stack, folder, monkeypatch):
         new.await_services()
         restored = differences(stack, before, new)
         new.up()
-        found = (report["verdict"], report["problems"], restored, differences(stack, before, new))
+        after_up = {
+            field: pair for field, pair in differences(stack, before, new).items() if not is_of_env(stack, field)
+        }
+        found = (report["verdict"], report["problems"], restored, after_up)
         assert found == ("passed", [], {}, {}), "\n".join(map(str, found))
 
 
@@ -86,6 +89,16 @@ def add_commands_after_a_failed_drill(site, stack):
     site.put(path, f"{site.run(f'cat {path}')}\n\n[backup.before_snapshot]\n{commands}")
     assert site.haop("up --yes").returncode in {0, 3}  # The last snapshot may still be the one without a dump.
     haop(site, "backup")
+
+
+def is_of_env(stack, field):
+    """A restore adds the shell's values to `.env`, and Compose passes them to a service with that `env_file`."""
+    readers = [name for name, keys in stack.services.items() if stack.exported and ".env" in keys.get("env_file", ())]
+    keys = [
+        *(f"Env {name}" for name in stack.exported),
+        *(f"Labels com.docker.compose.{name}" for name in ("config-hash", "replace")),
+    ]
+    return field in {f"container {stack.name}-{service}-1 Config {key}" for service in readers for key in keys}
 
 
 def differences(stack, before, site):

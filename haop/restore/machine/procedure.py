@@ -196,7 +196,8 @@ def _activate_database(
     stored, source = chosen.stored, chosen.request.source
     if begun.has_data:  # They were deleted since.
         STORE_RESTORE.write(cluster.project, replace(begun, has_data=False))
-    project.create_protected_container(cluster, operator)
+    has_record = bool(chosen.files and chosen.files.stored.manifest.docker.all_containers)
+    project.create_protected_container(cluster, operator, has_record=has_record)
     if stored.is_chosen:
         source = replace(source, lineage=stored.lineage.name)
     has_stored_config_changed = not begun.is_new_cluster and begun.digest != applied.digest(stored.files)

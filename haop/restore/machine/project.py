@@ -5,6 +5,7 @@ from pathlib import Path
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
+from haop.backup.files.manifest import CONFIGURATION
 from haop.backup.records import STORED_FILE
 from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster
@@ -50,7 +51,7 @@ def write(planned: Plan, *, is_production: bool) -> None:
     begun = StoreRestore(
         url=stored.access.url,
         digest=applied.digest(stored.files),
-        is_new_cluster=not stored.files,
+        is_new_cluster=not (stored.files or stored.of_hosts),
         next_step=application.next_step if application else "",
         snapshot=planned.snapshot,
         doubts=tuple(planned.doubts),
@@ -63,8 +64,8 @@ def write(planned: Plan, *, is_production: bool) -> None:
         if (root / CONFIG).exists() and not REPLACED_CONFIG.exists(root / DOT_HAOP):
             REPLACED_CONFIG.write(root / DOT_HAOP, (root / CONFIG).read_bytes())
         STORE_RESTORE.write(root / DOT_HAOP, begun)
-        if planned.changes and stored.files:
-            STORED_FILE.named(CONFIG).write(root / DOT_HAOP, stored.files[CONFIG])
+        if original := stored.of_hosts or (stored.files if planned.changes else {}):
+            STORED_FILE.named(CONFIG).write(root / DOT_HAOP, original[CONFIG])
         applied.restore_missing_files(root, files)
         if application:
             for path, text in application.found.stand_in.items():
@@ -96,15 +97,16 @@ def with_options(cluster: Cluster, stored: StoredProject, request: MachineReques
     return save_edits(cluster.edited(*edits))
 
 
-def create_protected_container(cluster: Cluster, operator: Operator) -> None:
-    """Create the container without starting it: haop's own services need its image."""
+def create_protected_container(cluster: Cluster, operator: Operator, *, has_record: bool) -> None:
+    """Create the container without starting it, unless it has returned from Docker's record: haop needs its image."""
     runtime, origin = cluster.runtime, ORIGIN.read_if_intact(cluster.project)
     if not (isinstance(runtime, ContainerRuntime) and origin):
         return
     if (container := runtime.server.inspect()) and container["State"]["Status"] != "created":
         return
     project = ComposeProject(**origin.project)
-    if container and not compose_project.existing_files(project):  # It has returned from Docker's record.
+    is_whole = container and has_record and container["Config"]["Labels"].get(CONFIGURATION)
+    if container and (is_whole or not compose_project.existing_files(project)):
         return
     try:
         with operator.step(f"create the container of {origin.service}"):
