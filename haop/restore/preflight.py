@@ -37,7 +37,7 @@ REQUIRED: Mapping[Kind, frozenset[Check]] = {
     Kind.CLUSTER: _OF_DATA | _OF_APPLICATION | {Check.PUBLICATIONS, Check.ACCESS},
     Kind.COPY: _OF_DATA,
     Kind.FROM_BACKUP: _OF_DATA | _OF_APPLICATION | {Check.ACCESS},
-    Kind.DEPLOYMENT: frozenset({Check.SNAPSHOT}),  # It may leave the database as it is.
+    Kind.DEPLOYMENT: frozenset({Check.DEPLOYMENT}),  # It may leave the database and the uploads as they are.
     Kind.MACHINE: _OF_DATA | _OF_APPLICATION | {Check.OVERWRITE},
 }
 _SUBJECTS = {

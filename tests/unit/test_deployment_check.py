@@ -69,7 +69,7 @@ def test_both_images_of_an_update_near_the_target_are_named(containers, verdicts
     found = remarks(history, *containers[-1])
     assert [remark.verdict for remark in found] == verdicts
     assert all("shop@sha256:1" in remark.message and "shop@sha256:2" in remark.message for remark in found)
-    assert all("haop restore deployment --to-time" in remark.hint for remark in found if remark.verdict is MISSING)
+    assert all("haop restore deployment" in remark.hint for remark in found if remark.verdict is MISSING)
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_lost_machine_names_the_update_before_its_target(containers, keys, verdi
     found = [*deployment.of_machine(chosen, history.at(ended), history)]
     assert [remark.verdict for remark in found] == verdicts
     assert all("shop@sha256:1" in remark.message and "shop@sha256:2" in remark.message for remark in found)
-    assert all("haop restore deployment --to-time" in remark.hint for remark in found)
+    assert all("haop restore deployment" in remark.hint for remark in found)
 
 
 def test_a_rotated_password_is_no_other_setting():

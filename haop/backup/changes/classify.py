@@ -35,9 +35,10 @@ class Classifier:
 
     def additions(self) -> Iterator[Addition]:
         """Yield the commits that have created or renamed a table or an index, except in haop's own database."""
-        for database, position, time in self._reading.additions:
-            if (location := self._locate(Lsn(position), time)) and self._subjects.subject(database, UNKNOWN, position):
-                yield Addition(location.commit, time, location.undone)
+        for effects in self._reading.additions:
+            location = self._locate(Lsn(effects.position), effects.time)
+            if location and self._subjects.subject(effects.database, UNKNOWN, effects.position):
+                yield Addition(location.commit, effects.time, location.undone, effects.has_rename)
 
     def _definitions(self) -> dict[int, list[Change]]:
         """Return the changes of definitions, by the position of their commit."""

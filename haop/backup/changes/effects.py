@@ -45,7 +45,8 @@ class Effects:
     dropped_schemas: list[Row] = field(default_factory=list)
     dropped_database: int | None = None
     is_unexplained: bool = False  # files were removed, but the file of pg_class is unknown
-    has_addition: bool = False  # it has created a table or an index that is not temporary, or renamed a table
+    has_addition: bool = False  # it has created a table or an index that is not temporary
+    has_rename: bool = False  # of a table
     is_repair: bool = False  # haop's file of an undo or a move back has run
 
 
@@ -247,7 +248,7 @@ class Interpreter:
             case SystemCatalog.TYPE, _ if self._maybe_renamed:
                 self._catalog.mark_uncertain(SystemCatalog.CLASS, effects.position, self._maybe_renamed, effects.locked)
                 self._updated[self._maybe_renamed] = None
-                effects.has_addition |= not (self._maybe_renamed.has_no_file or effects.rewritten)
+                effects.has_rename |= not (self._maybe_renamed.has_no_file or effects.rewritten)
                 self._maybe_renamed = None
             case SystemCatalog.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
                 self._last_table.is_table = False

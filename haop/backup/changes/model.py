@@ -119,6 +119,7 @@ class Addition(NamedTuple):
     commit: Commit
     time: datetime
     undone: bool
+    renames: bool
 
 
 @dataclass(frozen=True, slots=True)

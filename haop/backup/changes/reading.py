@@ -28,7 +28,7 @@ class Reading:
         self.wal, self.rows = wal, rows
         self.catalogs: dict[int, DatabaseCatalogs] = defaultdict(DatabaseCatalogs)
         self.transactions: list[Effects] = []
-        self.additions: list[tuple[int, int, datetime]] = []  # the database, position and time of such a commit
+        self.additions: list[Effects] = []  # of the commits that have created or renamed a table or an index
         self.first_commit: datetime | None = None
         self.last_commit: datetime | None = None
         self.end = wal.start
@@ -122,8 +122,8 @@ class Reading:
             effects = Effects(database=database, position=lsn.position, time=time, removed_files=removed_files)
             if Interpreter(self.catalogs[database], effects).run(records):
                 self.transactions.append(effects)
-            if effects.has_addition and not effects.is_repair:
-                self.additions.append((database, lsn.position, time))
+            if (effects.has_addition or effects.has_rename) and not effects.is_repair:
+                self.additions.append(effects)
 
     def learn_lists(self, position: float) -> None:
         """Add the recorded snapshots of database, schema and table names up to a WAL position to `catalogs`.

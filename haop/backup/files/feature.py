@@ -69,7 +69,7 @@ class FileBackupFeature(Feature):
                 return
             if SELECTION.exists(project):
                 setup.turn_off(project)
-            StatusStore.of(project).update(lambda old: Status(emptied=old.emptied))
+            StatusStore.of(project).update(lambda old: Status(emptied=old.emptied, kept=old.kept))
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
         """Return the threads with the schedule of the snapshots, and with the watch for new containers."""
@@ -224,6 +224,21 @@ def prune(cluster: Cluster, operator: Operator) -> int:
 
     task = of_project.task_for_command(cluster.project, cluster.secrets.values, operator)
     return commands.prune(task, [ClusterBackups(cluster)], operator) if task else 0
+
+
+def set_kept(cluster: Cluster, backup: str, *, kept: bool) -> None:
+    """Record over hosts whether a backup's snapshots must stay. There the timer cannot ask the backup services."""
+    from haop.backup.files.status import StatusStore
+    from haop.backup.service import BackupService
+
+    if not cluster.project.spec.hosts:
+        return
+    services = BackupService.all_of(cluster) if kept else ()
+    found = (each for service in services for each in service.read(nowait=True).backups if each.id == backup)
+    ends = {backup: each.ended.timestamp()} if (each := next(found, None)) else {}
+    StatusStore.of(cluster.project).update(
+        lambda old: replace(old, kept={name: end for name, end in old.kept.items() if name != backup} | ends)
+    )
 
 
 def verify(cluster: Cluster, operator: Operator) -> list[str]:

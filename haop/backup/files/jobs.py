@@ -45,8 +45,8 @@ from haop.system.progress import Progress
 T = TypeVar("T")
 
 OWN_FILES = "/run/secrets"  # where the guard and the timer have haop's package
-# To read every file and keep its owner; and to copy a SQLite file as its owner.
-_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETGID", "SETUID", "SYS_CHROOT")
+# To read every file and keep its owner and capabilities; and to copy a SQLite file as its owner.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP", "SETGID", "SETUID", "SYS_CHROOT")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

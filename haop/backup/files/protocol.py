@@ -145,6 +145,7 @@ class Prune:
     ] = ()  # the times of the last snapshots of emptied mounts, which stay even if they are interim
     backups: tuple[RetainedBackup, ...] = ()  # Empty if there is no database, or its backups are on another machine.
     moments: tuple[float, ...] = ()  # further times whose snapshots stay beyond `keep_seconds`
+    kept: Mapping[str, float] = field(default_factory=dict)  # the end of each kept backup on another machine, by its ID
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,7 +290,11 @@ class CompareVersion:
     code: Snapshot  # for mounted code, which was in use at once; it is older than the deployment's checkout
     folder: Snapshot  # for the files from which the earlier containers were made
     until: float  # A file that has not changed since then is as the earlier version has left it.
-    checkout_until: float  # A later change of a file beside the Compose files was no part of the deployment.
+    checkout_since: float  # A change between these two times is a part of the deployment.
+    checkout_until: float
+    mounted: tuple[str, ...]  # the mounts that a container has
+    written: tuple[str, ...]  # those of them to which a container may write
+    of_servers: tuple[str, ...]  # those of them that have the files of a database server
     only_code: bool
     skipped: tuple[str, ...]  # patterns
     tracked: tuple[str, ...]  # by git

@@ -97,6 +97,7 @@ class Status:
     sqlite_copies: Mapping[str, str] = field(default_factory=dict)  # the snapshot with a copy that made writers wait
     contents: tuple[Contents, ...] = ()  # of the newest snapshot
     emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
+    kept: Mapping[str, float] = field(default_factory=dict)  # over hosts, the end of each backup of `haop backup keep`
     names_loss: bool = False  # the newest snapshot lacks their files, and a restore of it says so
     is_paused: bool = False  # the database was last seen with other data than its backups
     has_stood_by: bool = False  # This machine was a rehearsal or a follower at the newest snapshot, or since.
@@ -123,6 +124,7 @@ class Start:
 
     at: float
     container: str  # its ID
+    service: str
     image: str  # the ID with which Compose has labelled it
     is_one_off: bool  # of `docker compose run`
 

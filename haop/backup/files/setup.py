@@ -124,7 +124,11 @@ def _resumed(status: Status, destination: str) -> Status:
 
     # The first snapshot in the new place must notice a mount that was emptied since the last one in the former.
     anew = Status(
-        destination=destination, images=status.images, contents=moved(status.contents), emptied=moved(status.emptied)
+        destination=destination,
+        images=status.images,
+        contents=moved(status.contents),
+        emptied=moved(status.emptied),
+        kept=status.kept,
     )
     kept = status if status.destination == destination else anew
     if INCOMPLETE in kept.problems:

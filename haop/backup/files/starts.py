@@ -41,6 +41,7 @@ def record(event: Mapping[str, Any], stack: Stack, records: Path) -> None:
     start = Start(
         at=event["timeNano"] / 1e9,
         container=event["Actor"]["ID"],
+        service=labels.get(f"{_COMPOSE}.service", ""),
         image=labels.get(f"{_COMPOSE}.image", ""),
         is_one_off=labels[f"{_COMPOSE}.oneoff"] == "True",
     )

@@ -142,7 +142,7 @@ class Task:
                     inspection=None if repairs else _inspection(before),
                 ),
                 removed_services=tuple(
-                    sorted({*selection.services} & before.versions.keys() - manifest.deployed_at.keys())
+                    sorted({*selection.services} & before.versions.keys() - {*map(service_of, observed.image_users)})
                 ),
             )
             job, taken = self._store(job, report)
@@ -326,7 +326,7 @@ class Task:
         if not self.stack.databases:
             return retention.without_database(self.archive, held, time.time())
         if self.status.members or not self.selection.repository:
-            return retention.for_unknown_backups(self.archive, held, time.time())
+            return replace(retention.for_unknown_backups(self.archive, held, time.time()), kept=status.kept)
         backups = [database.retained_backups() for database in databases]
         if len(backups) < len(self.stack.databases) or not all(backups):
             return None  # A database that does not name its backups may need any snapshot.

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.backup.config import Offsite, archive_with_files
+from haop.backup.config import Offsite
 from haop.cli.commands.changes import changes
 from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
@@ -15,7 +15,6 @@ from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.cli.policy import Policy
 from haop.errors import Refused
-from haop.model.hint import Hint
 from haop.model.text import size
 
 if TYPE_CHECKING:
@@ -203,12 +202,11 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
       haop backup keep 20260131T030000Z
     """
     from haop.backup import commands
+    from haop.backup.files import feature as files
 
     cluster = open_cluster(ctx)
     commands.set_kept(cluster, backup, kept=True)
-    if cluster.project.spec.hosts and archive_with_files(cluster.project.spec.sidecars):
-        hint = Hint(f"keep a copy of what you need: haop restore file PATH --to-name {backup}", "restore")
-        Terminal().warn("over several hosts, the snapshot of the application's files still expires", hint)
+    files.set_kept(cluster, backup, kept=True)
 
 
 @app.command()
@@ -221,8 +219,11 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
       haop backup unkeep 20260131T030000Z
     """
     from haop.backup import commands
+    from haop.backup.files import feature as files
 
-    commands.set_kept(open_cluster(ctx), backup, kept=False)
+    cluster = open_cluster(ctx)
+    commands.set_kept(cluster, backup, kept=False)
+    files.set_kept(cluster, backup, kept=False)
 
 
 @app.command()

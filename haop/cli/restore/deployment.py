@@ -7,9 +7,9 @@ from haop.cli.opening import open_cluster
 from haop.cli.output import outcome as screens
 from haop.cli.output import show
 from haop.model.text import one_line
-from haop.restore.deployment import plan, procedure
+from haop.restore.deployment import containers, plan, procedure
 from haop.restore.deployment.records import BEGUN_RETURN
-from haop.restore.outcome import Kind, Remark, RestoreOutcome, Verdict
+from haop.restore.outcome import Kind, RestoreOutcome
 from haop.restore.preflight import Preflight
 from haop.restore.request import DeploymentRequest
 
@@ -29,11 +29,12 @@ def deployment(ctx: typer.Context, request: DeploymentRequest, *, yes: bool, as_
         terminal.caution("the interrupted return is cancelled")
     planned = plan.make(cluster, request, checks, terminal)
     if request.dry_run:
-        lines = [f"nothing: {planned}"] if isinstance(planned, str) else planned.lines()
+        lines = [f"nothing: {planned.message}"] if isinstance(planned, plan.Done) else planned.lines()
         show(screens.plan(checks, [*map(one_line, lines)]), as_json)
-    elif isinstance(planned, str):
-        remark = Remark(Verdict.NOTE, f"nothing was changed: {planned}")
-        show(screens.result(RestoreOutcome(kind=Kind.DEPLOYMENT, restored=(), remarks=[remark])), as_json)
+    elif isinstance(planned, plan.Done):
+        checks.note(f"nothing was changed: {planned.message}")
+        containers.verify(planned.manifest, checks, terminal)
+        show(screens.result(RestoreOutcome(kind=Kind.DEPLOYMENT, restored=(), remarks=checks.remarks)), as_json)
     else:
         planned = plan.agreed(planned, cluster.project.spec.name, terminal)
         show(screens.result(procedure.run(cluster, planned, checks, terminal)), as_json)

@@ -21,6 +21,7 @@ from haop.system.progress import Progress
 
 _MIGRATION_SECONDS = 3600  # after an update, in which a change is probably its migration
 _NOTED_SECONDS = 24 * 3600  # and in which it may still be
+_WAY_BACK = "take the images, the files and the database back together: haop restore deployment"
 _REPEATS = "if it has made the change that this restore undoes, its next start makes it again"
 
 
@@ -111,14 +112,14 @@ def _of_update(update: Update, version: Version, at: float, *, is_time_known: bo
     return Remark(
         Verdict.MISSING if at - update.at <= _MIGRATION_SECONDS else Verdict.NOTE,
         f"{subject}; {_REPEATS}; the earlier image is {_pinned(update.earlier)}",
-        f"if the update was the mistake, {_way_back(update.at)}",
+        f"if the update was the mistake, {_WAY_BACK}; for an earlier one, see: haop backup deployments",
     )
 
 
 def _of_later(later: Sequence[Version], earlier: Manifest | None, at: float) -> Iterator[Remark]:
     """Yield the remark about services whose container is younger than the target, or gone."""
     if earlier and (changed := [version for version in later if versions.is_deployed_since(earlier, version)]):
-        names = [version.service for version in changed]
+        names, time = [version.service for version in changed], datetime.fromtimestamp(at).astimezone().isoformat()
         if any(version.created_at for version in changed):
             what = _deployment(changed, "deployed")
         else:
@@ -129,7 +130,7 @@ def _of_later(later: Sequence[Version], earlier: Manifest | None, at: float) -> 
         yield Remark(
             Verdict.MISSING,
             message,
-            f"if its migrations were right, run them again; otherwise {_way_back(at)}",
+            f"if its migrations were right, run them again; otherwise {_WAY_BACK} --to-time {time}",
         )
     elif not (earlier and earlier.configurations) and (created := [version for version in later if version.created_at]):
         yield _of_unknown_version(_deployment(created, "created again"), created)
@@ -162,8 +163,3 @@ def _images(deployed: Sequence[Version]) -> str:
 
 def _pinned(image: Image) -> str:
     return image.published[0] if image.published else f"{image.name} ({image.id.removeprefix('sha256:')[:12]})"
-
-
-def _way_back(at: float) -> str:
-    time = datetime.fromtimestamp(at).astimezone().isoformat()
-    return f"take the images, the files and the database back together: haop restore deployment --to-time {time}"

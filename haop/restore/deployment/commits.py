@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from operator import attrgetter
 
 from haop.backup.changes import frameworks, listing
-from haop.backup.changes.model import MANY_ROWS, Change, Kind, Query, by_commit
+from haop.backup.changes.model import MANY_ROWS, Addition, Change, Kind, Query, by_commit
 from haop.backup.commit import Commit
 from haop.backup.identifiers import format_table_name
 from haop.core.cluster import Cluster
@@ -27,19 +27,21 @@ class Work:
 
     at: float
     changes: Sequence[Change] = ()
-    adds: bool = False  # It has created or renamed a table or an index.
+    addition: Addition | None = None
     is_undone: bool = False  # by a restore
 
     @property
     def alters(self) -> bool:
-        """Whether it has changed or dropped a table that existed, or a part of one."""
-        return not all(change.kind.is_of_rows for change in self.changes)
+        """Whether it has changed, renamed or dropped a table that existed, or a part of one."""
+        return bool(self.addition and self.addition.renames) or not all(
+            change.kind.is_of_rows for change in self.changes
+        )
 
     @property
     def is_migration(self) -> bool:
         """Whether it has changed the schema, or a framework's list of migrations."""
         tables = (change.table[1] for change in self.changes if change.table)
-        return self.adds or self.alters or any(map(frameworks.has_migrations, tables))
+        return bool(self.addition) or self.alters or any(map(frameworks.has_migrations, tables))
 
     @property
     def writes(self) -> set[tuple[object, ...]]:
@@ -79,13 +81,15 @@ def read(
             Work(
                 at=commit.time.timestamp(),
                 changes=commit.changes,
-                adds=commit.commit in additions,
+                addition=additions.get(commit.commit),
                 is_undone=commit.changes[0].undone,
             )
             for commit in by_commit(listed.changes)
         )
-        added = sorted((addition.time.timestamp(), addition.undone) for addition in additions.values())
-        only_added = (Work(at=at, adds=True, is_undone=is_undone) for at, is_undone in added)
+        added = sorted(additions.values(), key=attrgetter("time"))
+        only_added = (
+            Work(at=addition.time.timestamp(), addition=addition, is_undone=addition.undone) for addition in added
+        )
         merged = _without_repetitions(heapq.merge(changed, only_added, key=attrgetter("at")))
         unread = [period.reason for period in listed.unread if not period.is_before_archive]
         yield (work for work in merged if since <= work.at <= (until or work.at)), unread
@@ -94,7 +98,7 @@ def read(
 def loss_since(cluster: Cluster, moment: float, progress: Progress, *, has_migration: bool) -> Loss:
     """Count the commits since a moment. With `has_migration`, the first changes of the schema are a deployment's."""
     with read(cluster, moment, None, progress) as (commits, unread):
-        return counted(commits, unread, migration_until=moment + MIGRATION_SECONDS * has_migration)
+        return counted(commits, unread, migration_until=moment + MIGRATION_SECONDS if has_migration else 0)
 
 
 def counted(commits: Iterable[Work], unread: Sequence[str], *, migration_until: float) -> Loss:
@@ -125,7 +129,7 @@ def _without_repetitions(commits: Iterable[Work]) -> Iterator[Work]:
     """A commit that has both created a table and written rows comes from both sources."""
     previous = None
     for work in commits:
-        if work.changes or not (previous and previous.adds and previous.at == work.at):
+        if work.changes or not (previous and previous.addition == work.addition):
             yield work
         previous = work
 

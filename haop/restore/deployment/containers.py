@@ -3,10 +3,11 @@
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from haop.application import compose_project, containers, images, recreation, services, shell_variables
+from haop.application import compose_project, containers, images, logins, recreation, services, shell_variables
 from haop.application.compose_project import ComposeProject
 from haop.application.docker_record import service_of
 from haop.application.recreation import Renaming
@@ -21,9 +22,11 @@ from haop.restore.deployment.overview import described
 from haop.restore.machine import version
 from haop.restore.machine.containers import Recreation, has_injected_files
 from haop.restore.outcome import Remark, Verdict
+from haop.restore.preflight import Preflight
 from haop.steps.follow import image_transfer
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _DONE_BY_COMPOSE = re.compile(rb"secrets|configs|post_start")  # Docker's record has no trace of these.
 _UPDATERS = re.compile(r"watchtower|ouroboros|whats-up-docker|getwud/")
@@ -34,6 +37,33 @@ def to_replace(earlier: Manifest, present: Manifest) -> list[str]:
     ids = {details["Id"] for details in present.docker.containers}
     names = earlier.service_versions.keys() | present.service_versions.keys()
     return sorted(name for name in names if container_ids(earlier, name) != container_ids(present, name) & ids)
+
+
+def has_other_password(earlier: Manifest, present: Manifest) -> bool:
+    """Return whether a variable of a service has another password for a database in the earlier version. Pure."""
+    old, new = (
+        {
+            (service_of(details), name): value
+            for details in manifest.docker.all_containers
+            for name, value in containers.environment(details).items()
+            if logins.without_password(name, value) != value and service_of(details) not in manifest.databases
+        }
+        for manifest in (earlier, present)
+    )
+    return any(old[key] != new[key] for key in old.keys() & new.keys())
+
+
+def has_other_version_run(manifest: Manifest, since: float, *, has_files: bool) -> bool:
+    """Return whether a container has started since a time with another version's image, settings or files."""
+    docker, versions = Docker(), manifest.service_versions
+    with closing(docker.client):
+        present = containers.all_of_project(docker, manifest.project["name"])
+    return any(
+        not has_files or versions.get(service_of(details)) != (details["Image"], containers.settings_digest(details))
+        for details in present
+        if service_of(details) not in manifest.databases
+        and datetime.fromisoformat(details["State"]["StartedAt"]) > datetime.fromtimestamp(since, UTC)
+    )
 
 
 def stage(repository: FileRepository, manifest: Manifest, operator: Operator) -> None:
@@ -71,31 +101,33 @@ def replace(manifest: Manifest, progress: Progress) -> None:
             if service_of(details) not in manifest.databases and details["Id"] not in recorded:
                 with translate_errors(f"remove the later container of {service_of(details)}"):
                     docker.client.remove_container(details["Id"], force=True)
-        declared = _configuration(manifest) if _needs_compose(manifest) else {}
-        injected = [name for name, keys in declared.get("services", {}).items() if has_injected_files(keys, declared)]
-        if problems := [*_recreation(manifest, injected).create_containers(manifest.service_versions)]:
+        if problems := [*_recreation(manifest, _for_compose(manifest)).create_containers(manifest.service_versions)]:
             raise HaopError(problems[0])
 
 
 def start(manifest: Manifest, progress: Progress) -> None:
     """Start the services that `running` names, each after those on which it depends."""
-    if _needs_compose(manifest) and _configuration(manifest):
-        version.start(ComposeProject(**manifest.project), manifest, progress)
-        return
+    if _for_compose(manifest):
+        with tolerated("Compose has not started the application, so it may lack its secrets"):
+            version.start(ComposeProject(**manifest.project), manifest, progress)
+            return
     docker = Docker()
     with closing(docker.client), progress.step("start the application"):
         present = containers.all_of_project(docker, manifest.project["name"])
         recreation.start(docker, present, manifest.running, besides=manifest.databases)
 
 
-def require_running(manifest: Manifest, progress: Progress) -> None:
-    """Wait for the health checks. A service without a port or a check may be a job. Raises `HaopError`."""
+def verify(manifest: Manifest, checks: Preflight, progress: Progress) -> None:
+    """Wait for the health checks, and tell `checks` of a failure. A service without a port or a check may be a job."""
     servers = [
         service_of(details)
         for details in manifest.docker.all_containers
         if details["Config"].get("ExposedPorts") or details["Config"].get("Healthcheck")
     ]
-    services.require_running(ComposeProject(**manifest.project), manifest.running, servers, progress)
+    try:
+        services.require_running(ComposeProject(**manifest.project), manifest.running, servers, progress)
+    except HaopError as error:
+        checks.missing(f"the application does not work: {error.message}", error.hint)
 
 
 def threats(manifest: Manifest, bad_images: Mapping[str, str], later_folder: str) -> Iterator[Remark]:
@@ -142,9 +174,14 @@ def _recreation(manifest: Manifest, for_compose: Collection[str]) -> Recreation:
     return Recreation(manifest=manifest, renaming=same_place, image_names=names, for_compose=for_compose)
 
 
-def _needs_compose(manifest: Manifest) -> bool:
+def _for_compose(manifest: Manifest) -> list[str]:
+    """Return the services that only Compose can create and start. Most stacks do not have to wait for its answer."""
     files = compose_project.existing_files(ComposeProject(**manifest.project)) if manifest.has_compose_files else ()
-    return any(_DONE_BY_COMPOSE.search(Path(file).read_bytes()) for file in files)
+    if not any(_DONE_BY_COMPOSE.search(Path(file).read_bytes()) for file in files):
+        return []
+    declared = _configuration(manifest)
+    services = declared.get("services", {}).items()
+    return [name for name, keys in services if "post_start" in keys or has_injected_files(keys, declared)]
 
 
 def _configuration(manifest: Manifest) -> dict[str, Any]:

@@ -17,13 +17,13 @@ from haop.model.hint import Hint
 from haop.restore.deployment import overview
 from haop.restore.deployment.commits import MIGRATION_SECONDS
 from haop.restore.deployment.history import History, Step
-from haop.restore.deployment.moment import Moment
+from haop.restore.deployment.moment import JUST_BEFORE, OWN_MIGRATION_SECONDS, Moment
 from haop.restore.deployment.overview import Deployment
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 
 _CHECKOUT_SECONDS = 3600  # Mounted code that has changed so shortly before a deployment is a part of it.
-_LIST = "to list the deployments: haop backup deployments"
+LIST = "to list the deployments: haop backup deployments"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +34,7 @@ class Sources:
     code: Snapshot
     folder: Snapshot
     until: float
+    checkout_since: float
     checkout_until: float
 
 
@@ -50,23 +51,23 @@ class Destination:
     is_way_back: bool = False  # It is the state from before an earlier return.
 
 
-def before_last(cluster: Cluster, history: History, operator: Operator, *, keeps_data: bool) -> Destination | str:
-    """Return the state before the last deployment, or why nothing is to be done. Asks if the moment is in doubt."""
-    next_at = None
+def before_last(cluster: Cluster, history: History, operator: Operator) -> Destination | None:
+    """Return the state before the last deployment; None if that is taken back. Asks if the moment is in doubt."""
+    following, is_returned = None, False
     for step in history.steps():
         if step.is_deployment:
             break
-        next_at = step.created_at
+        following, is_returned = step, is_returned or step.is_return
     else:
         raise Refused(
             "the snapshots show no deployment: no service has got another image or other settings",
             hint=Hint("for a restore point: --to-name NAME; for only the database: haop restore cluster", "restore"),
         )
-    if history.present.version != step.after.version and next_at and history.returns.periods:
-        return f"the deployment of {shown_time(step.created_at)} is taken back already; {_LIST}"
+    if is_returned and history.returns.periods and history.present.version != step.after.version:
+        return None
     history.pause()
-    deployment = overview.examine(cluster, step, next_at, operator)
-    moment = deployment.moments[-1] if keeps_data else _chosen(deployment, operator)
+    deployment = overview.examine(cluster, step, following, operator)
+    moment = _chosen(deployment, operator)
     title = f"{shown_time(moment.at)}, {moment.reason}"
     target = Target(time=datetime.fromtimestamp(moment.at, UTC))
     return _within(history, step, deployment, target=target, at=moment.at, title=title)
@@ -79,25 +80,35 @@ def at_target(cluster: Cluster, history: History, target: Target, operator: Oper
     own = [snapshot for snapshot in history.snapshots if target.name and snapshot.tags.get(NAME) == target.name]
     if own and target.name in history.returns.points:
         return _exactly(own, target, at, title, history, is_way_back=True)
-    step, deployment = None, None
-    for earlier in history.steps():
-        if earlier.created_at <= at:
-            if earlier.is_deployment and at < earlier.created_at + MIGRATION_SECONDS:
-                history.pause()
-                last = overview.examine(cluster, earlier, step.created_at if step else None, operator)
-                if at <= max(last.timing.started_at + 1e-6, last.migrated_at or 0):
-                    step, deployment = earlier, last
+    later, last = list[Step](), None  # the steps after the target, the first one last; and the one before it
+    for step in history.steps():
+        if step.created_at <= at:
+            last = step
             break
-        step = earlier
-    if not step:
-        if own:  # The application may have been deployed by changing mounted code.
-            return _exactly(own[-1:], target, at, title, history, is_way_back=False)
-        hint = Hint(f"{_LIST}; to take back only the database: haop restore cluster", "restore")
-        raise Refused(f"no deployment follows {title}", hint=hint)
-    if step.is_deployment and not deployment:
-        history.pause()
-        deployment = overview.examine(cluster, step, None, operator)
-    return _within(history, step, deployment, target=target, at=at, title=title)
+        later.append(step)
+    history.pause()
+    following = later.pop() if later else None
+    if last and last.is_deployment and not own and at < last.created_at + MIGRATION_SECONDS:
+        deployment = overview.examine(cluster, last, following, operator)
+        if precedes_migration(at, deployment.timing.started_at, deployment.migrated_at, is_last=not following):
+            return _within(history, last, deployment, target=target, at=at, title=title)
+    if following:
+        examined = (
+            overview.examine(cluster, following, later[-1] if later else None, operator)
+            if following.is_deployment
+            else None
+        )
+        return _within(history, following, examined, target=target, at=at, title=title)
+    if own:  # The application may have been deployed by changing mounted code.
+        return _exactly(own[-1:], target, at, title, history, is_way_back=False)
+    hint = Hint(f"{LIST}; to take back only the database: haop restore cluster", "restore")
+    raise Refused(f"no deployment follows {title}", hint=hint)
+
+
+def precedes_migration(at: float, started_at: float, migrated_at: float | None, *, is_last: bool) -> bool:
+    """Return whether a version had not migrated yet at a time. A late migration may be that of the next one. Pure."""
+    is_own = migrated_at and (is_last or migrated_at < started_at + OWN_MIGRATION_SECONDS)
+    return at <= started_at + JUST_BEFORE or bool(is_own and migrated_at and at < migrated_at)
 
 
 def sources_of(
@@ -111,9 +122,12 @@ def sources_of(
     if not complete:
         return None
     folder = next((snapshot for snapshot in reversed(complete) if DEPLOYED in snapshot.tags), complete[0])
-    before_checkout = (snapshot for snapshot in complete if snapshot.ended <= deployed_at - _CHECKOUT_SECONDS)
+    since = max(deployed_at - _CHECKOUT_SECONDS, folder.began)
+    before_checkout = (snapshot for snapshot in complete if snapshot.ended <= since)
     code = max((folder, *before_checkout), key=lambda snapshot: snapshot.began)
-    return Sources(data=complete[-1], code=code, folder=folder, until=until, checkout_until=deployed_at + 1)
+    return Sources(
+        data=complete[-1], code=code, folder=folder, until=until, checkout_since=since, checkout_until=deployed_at + 1
+    )
 
 
 def _within(
@@ -130,6 +144,8 @@ def _within(
         hint = Hint(f"its first snapshot ended at {shown_time(first)}: {overview.command(math.ceil(first))}", "restore")
         raise Refused(f"no snapshot has the application of {title}", hint=hint)
     manifest = history.manifest(sources.data)
+    # The owner may have stopped a service for its update, before the last snapshot.
+    manifest = replace(manifest, running=tuple(sorted({*manifest.running, *step.services})))
     return Destination(title=title, target=target, at=at, sources=sources, manifest=manifest, deployment=deployment)
 
 
@@ -143,7 +159,9 @@ def _exactly(
         title=title,
         target=target,
         at=at,
-        sources=Sources(data=last, code=last, folder=last, until=last.began, checkout_until=2**53),
+        sources=Sources(
+            data=last, code=last, folder=last, until=last.began, checkout_since=last.began, checkout_until=2**53
+        ),
         manifest=replace(history.manifest(last), running=tuple(sorted(running))),
         deployment=None,
         is_way_back=is_way_back,
@@ -174,7 +192,7 @@ def _time_and_title(cluster: Cluster, target: Target, operator: Operator) -> tup
         return target.time.timestamp(), title
     if target.before:
         with listing.between(cluster, target.before, target.before, operator) as commits:
-            return next(commits).time.timestamp() - 1e-6, title
+            return next(commits).time.timestamp() - JUST_BEFORE, title
     points = [point.at for point in backups.points if point.name == target.name]
     time = (points or [backup.ended for backup in backups.backups if backup.id == target.name])[-1]
     return time.timestamp(), title

@@ -9,13 +9,15 @@ from pathlib import Path
 
 from haop.application import recreation, shell_variables
 from haop.application.compose_project import ComposeProject
+from haop.application.declared import anonymous_name
+from haop.application.docker_record import service_of
 from haop.application.mount_limits import is_in
-from haop.application.mount_names import excluded_in
+from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.application.recreation import Renaming
 from haop.backup.files import restore
 from haop.backup.files.dumps import loading
 from haop.backup.files.jobs import FileRepository
-from haop.backup.files.manifest import Manifest, outermost, snapshot_path
+from haop.backup.files.manifest import Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
     CompareVersion,
     Differences,
@@ -26,6 +28,7 @@ from haop.backup.files.protocol import (
 )
 from haop.backup.files.replacement import Surroundings
 from haop.backup.files.restore import Place
+from haop.backup.files.selection import DATABASE_IMAGE
 from haop.core.project import env_file
 from haop.errors import HaopError, Refused
 from haop.model import saved_text
@@ -98,13 +101,24 @@ def compare(
 ) -> FileReturn:
     """Compare the present files with those of the destination. Changes nothing."""
     manifest, sources = destination.manifest, destination.sources
+    uses = [*_uses(manifest)]
     job = CompareVersion(
         manifest=manifest,
         data=sources.data,
         code=sources.code,
         folder=sources.folder,
         until=sources.until,
+        checkout_since=sources.checkout_since,
         checkout_until=sources.checkout_until,
+        mounted=tuple({mount.path for mount, _, _ in uses}),
+        written=tuple({mount.path for mount, _, is_writable in uses if is_writable}),
+        of_servers=tuple(
+            {
+                mount.path
+                for mount, service, is_writable in uses
+                if is_writable and _is_of_server(mount, service, manifest)
+            }
+        ),
         only_code=only_code,
         skipped=tuple(_staying(manifest, around)),
         tracked=tuple(_tracked(manifest.folder)),
@@ -163,9 +177,28 @@ def turn_link(link: str, release: str) -> None:
 
 def named(manifest: Manifest, path: str) -> str:
     """Return a path of the snapshots as the plan and `haop restore file` name it."""
-    mounts = [mount for mount in manifest.mounts if is_in(path, mount.path)]
-    mount = manifest.mount_of(path) if mounts else next(mount for mount in manifest.mounts if is_in(mount.path, path))
-    return mount.name + path.removeprefix(mount.path) * bool(mounts)
+    if not any(is_in(path, mount.path) for mount in manifest.mounts):  # It is the folder around a single file.
+        return next(mount.name for mount in manifest.mounts if is_in(mount.path, path))
+    mount = manifest.mount_of(path)
+    return mount.name + path.removeprefix(mount.path)
+
+
+def _uses(manifest: Manifest) -> Iterator[tuple[Mount, str, bool]]:
+    """Yield each mount with a service that has it, and whether that may write. A file has no recorded targets."""
+    for details in manifest.docker.all_containers:
+        for used in details["Mounts"]:
+            target, name = anonymous_name(used["Destination"], service_of(details)), Path(used["Source"]).name
+            for mount in manifest.mounts:
+                if target in mount.targets or (mount.is_file and name == Path(mount.source).name):
+                    yield mount, service_of(details), used["RW"]
+
+
+def _is_of_server(mount: Mount, service: str, manifest: Manifest) -> bool:
+    """Not every server leaves a file by which a snapshot knows its folder."""
+    is_other = service not in manifest.databases and not (
+        mount.is_data or mount.is_file or mount.name == COMPOSE_FOLDER
+    )
+    return is_other and service in manifest.images and bool(DATABASE_IMAGE.search(manifest.images[service].name))
 
 
 def _staying(manifest: Manifest, around: Surroundings) -> Iterator[str]:

@@ -5,7 +5,7 @@ the changes of the schema. Where those leave a doubt, there are several candidat
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from haop.backup.files.records import Start
@@ -13,8 +13,8 @@ from haop.restore.deployment.commits import MIGRATION_SECONDS, PAUSE_SECONDS, Wo
 from haop.restore.deployment.history import Step, container_ids
 
 _IMAGE = "com.docker.compose.image"
-_OWN_MIGRATION_SECONDS = 120  # after a version's start
-_JUST_BEFORE = 1e-6
+OWN_MIGRATION_SECONDS = 120  # after a version's start
+JUST_BEFORE = 1e-6
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,7 +23,8 @@ class Timing:
 
     previous_at: float  # when the earlier version got its containers
     started_at: float  # of the first new container; its creation if the start was not seen
-    one_off_at: float | None = None  # `docker compose run` has started a new image before that.
+    one_offs: Sequence[float] = ()  # when `docker compose run` has started a new image before that
+    one_off_at: float | None = None  # the one of those that may have migrated; see `with_one_off`
     built_at: float = 0  # The new code did not exist before this time.
 
     @property
@@ -53,17 +54,29 @@ def timing(step: Step, starts: Sequence[Start], built_at: float) -> Timing:
         for manifest in (step.before, step.after)
     )
     containers = {container for service in step.services for container in container_ids(step.after, service)}
+    later = [start for start in starts if start.at > previous_at]
     own = [
-        start
-        for start in starts
-        if start.at > previous_at and (start.container in containers or start.image in new - old)
+        start for start in later if not start.is_one_off and (start.container in containers or start.image in new - old)
     ]
-    seen = min((start.at for start in own if not start.is_one_off), default=step.created_at)
+    seen = min((start.at for start in own), default=step.created_at)
     # A container whose start was missed may have started before all those that were seen.
-    is_complete = containers <= {start.container for start in own}
-    started_at = seen if is_complete else min(seen, step.created_at)
-    one_off_at = min((start.at for start in own if start.is_one_off and start.at < started_at), default=None)
-    return Timing(previous_at=previous_at, started_at=started_at, one_off_at=one_off_at, built_at=built_at)
+    started_at = seen if containers <= {start.container for start in own} else min(seen, step.created_at)
+    # The image of a one-off container may have been built again before the deployment.
+    runs = [start for start in later if start.is_one_off and start.at < started_at and start.image not in old]
+    one_offs = tuple(start.at for start in runs if start.image in new or start.service in step.services)
+    return Timing(previous_at=previous_at, started_at=started_at, one_offs=one_offs, built_at=0 if runs else built_at)
+
+
+def with_one_off(timing: Timing, migrations: Sequence[Work]) -> Timing:
+    """Choose the one-off container that a migration has followed, or else the first one shortly before the start.
+
+    Cron may have run harmless ones for days between the pull of an image and its deployment.
+    """
+    for work in (work for work in migrations if work.at < timing.started_at):
+        if before := [at for at in timing.one_offs if work.at - MIGRATION_SECONDS < at <= work.at]:
+            return replace(timing, one_off_at=before[-1])
+    recent = (at for at in timing.one_offs if at > timing.started_at - MIGRATION_SECONDS)
+    return replace(timing, one_off_at=next(recent, None))
 
 
 def candidates(timing: Timing, commits: Sequence[Work]) -> list[Moment]:
@@ -86,7 +99,7 @@ def unexplained(timing: Timing, commits: Sequence[Work]) -> list[Work]:
     """Return the first commit of each change of the schema before the new version ran, unless it is known."""
     migrations = [work for work in commits if work.is_migration and timing.previous_at < work.at < timing.first_at]
     firsts = [*migrations[:1], *(later for work, later in pairwise(migrations) if later.at - work.at > PAUSE_SECONDS)]
-    if firsts and firsts[0].at < min(timing.previous_at + _OWN_MIGRATION_SECONDS, timing.first_at - PAUSE_SECONDS):
+    if firsts and firsts[0].at < min(timing.previous_at + OWN_MIGRATION_SECONDS, timing.first_at - PAUSE_SECONDS):
         del firsts[0]
     return [work for work in firsts if work.at > max(timing.built_at, timing.first_at - MIGRATION_SECONDS)]
 
@@ -104,4 +117,4 @@ def _of_one_off(one_off_at: float, start: Moment, commits: Sequence[Work]) -> li
 
 
 def _before(work: Work, reason: str) -> Moment:
-    return Moment(work.at - _JUST_BEFORE, reason)
+    return Moment(work.at - JUST_BEFORE, reason)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import islice, zip_longest
 
 from haop.backup.files.choice import moment as shown_time
 from haop.backup.files.records import STARTS
@@ -59,17 +59,24 @@ def find(cluster: Cluster, count: int, progress: Progress) -> list[Deployment]:
     """Return the last deployments, the oldest first."""
     with history.opened(cluster, progress) as versions:
         steps = [*islice((step for step in versions.steps() if step.is_deployment), count)][::-1]
-    ends = [*(step.created_at for step in steps[1:]), None]
-    return [examine(cluster, step, end, progress) for step, end in zip(steps, ends, strict=False)]
+    return [examine(cluster, step, following, progress) for step, following in zip_longest(steps, steps[1:])]
 
 
-def examine(cluster: Cluster, step: Step, next_at: float | None, progress: Progress) -> Deployment:
-    """Read the WAL around a step, up to the next one."""
-    timing = moment.timing(step, STARTS.read_if_intact(cluster.project) or (), _built_at(step))
-    until = min(timing.started_at + MIGRATION_SECONDS, next_at or float("inf"))
-    with commits.read(cluster, timing.first_at - MIGRATION_SECONDS, until, progress) as (read, unread):
-        # Only a one-off container needs the ordinary commits, of which there may be millions.
-        near = [work for work in read if work.is_migration or (timing.one_off_at and work.at < timing.started_at)]
+def examine(cluster: Cluster, step: Step, following: Step | None, progress: Progress) -> Deployment:
+    """Read the WAL around a step, until the version of the following one has first run."""
+    starts = STARTS.read_if_intact(cluster.project) or ()
+    timing = moment.timing(step, starts, _built_at(step))
+    until = timing.started_at + MIGRATION_SECONDS
+    if following:
+        until = min((until, following.created_at, *moment.timing(following, starts, 0).one_offs))
+    since = min((timing.started_at - MIGRATION_SECONDS, *timing.one_offs))
+    with commits.read(cluster, since, until, progress) as (read, unread):
+        near = [work for work in read if work.is_migration]
+    timing = moment.with_one_off(timing, near)
+    if timing.one_off_at:  # Only that needs the ordinary commits, of which there may be millions.
+        end = min(timing.started_at, timing.one_off_at + MIGRATION_SECONDS)
+        with commits.read(cluster, timing.one_off_at - MIGRATION_SECONDS, end, progress) as (read, _):
+            near = sorted((*near, *(work for work in read if not work.is_migration)), key=lambda work: work.at)
     return Deployment(
         step=step,
         timing=timing,

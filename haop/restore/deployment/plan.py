@@ -22,13 +22,21 @@ from haop.restore.deployment import commits, containers, destination, files, his
 from haop.restore.deployment.commits import Loss
 from haop.restore.deployment.destination import Destination
 from haop.restore.deployment.files import FileReturn
-from haop.restore.outcome import Check
+from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, DeploymentRequest, Source
 from haop.system.dialogue import Operator
 
 _NAMES_SHOWN, _TABLES_SHOWN = 5, 20
 _KEEP_DATA = Hint("haop restore deployment --keep-data", "restore")
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """An earlier command has taken the application back."""
+
+    message: str
+    manifest: Manifest  # The present version; `running` has the services that the return has started.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +57,7 @@ class Plan:
     @property
     def key(self) -> str:
         """What a repeated command asks for, too."""
-        return _key(self.request)
+        return f"{self.destination.at:.5f} {self.request.keeps_data}"
 
     @property
     def summary(self) -> str:
@@ -89,9 +97,13 @@ class Plan:
             yield f"run the application from {earlier.folder} again"
 
     def _of_database(self) -> Iterator[str]:
-        loss = self.loss
+        loss, deployment = self.loss, self.destination.deployment
+        if self.has_other_password:
+            yield "a password has changed since; the application's role gets that of the earlier containers"
+        for at in (at for at in (deployment.earlier_changes if deployment else ()) if at < self.destination.at):
+            yield f"the change of the schema at {shown_time(at)} stays; to take it back too, name an earlier time"
         if not self.database:
-            yield "the database and the uploads stay as they are"
+            yield "the rows and the uploads stay as they are"
             return
         yield f"the database goes back to its {self.database.recovery.choice.reached}; the sequences keep their values"
         if loss.migration_commits:
@@ -110,9 +122,11 @@ class Plan:
     def _of_files(self) -> Iterator[str]:
         manifest, sources, differing = self.destination.manifest, self.destination.sources, self.files.differences
         for mount in manifest.mounts:
-            if mount.is_file or (mount.is_data and not self.database):
+            if mount.is_data and not self.database:
                 continue
-            source = sources.data if mount.is_data else sources.code if mount.targets else sources.folder
+            source = sources.code if mount.path in self.files.comparison.mounted else sources.folder
+            if mount.is_data or mount.path in self.files.comparison.of_servers:
+                source = sources.data
             age = elapsed_seconds(max(0, int(self.destination.at - source.began)))
             yield f"{mount.name}: from the snapshot of {shown_time(source.began)}, {age} before that moment"
         for what, paths in (
@@ -139,24 +153,29 @@ class Plan:
 
     @property
     def can_keep_data(self) -> bool:
-        """Whether haop has seen that the schema is that of the earlier version."""
-        return not (self.loss.has_migrated or self.loss.unread or self.destination.is_way_back)
+        """Whether haop has seen that the schema is that of the earlier version. It reads no other database's."""
+        manifest = self.destination.manifest
+        with_schema = {*manifest.sqlite_files, *(dump.folder for dump in manifest.dumps.values() if dump.snapshot)}
+        is_unknown = self.loss.unread or not with_schema.isdisjoint(self.files.differences.databases)
+        return not (self.loss.has_migrated or is_unknown or self.destination.is_way_back)
+
+    @property
+    def has_other_password(self) -> bool:
+        return containers.has_other_password(self.destination.manifest, self.present)
 
 
-def make(cluster: Cluster, request: DeploymentRequest, checks: Preflight, operator: Operator) -> Plan | str:
-    """Plan a return; or say why nothing is to be done. Raises `Refused`."""
+def make(cluster: Cluster, request: DeploymentRequest, checks: Preflight, operator: Operator) -> Plan | Done:
+    """Plan a return, unless that is done. Raises `Refused`."""
     with history.opened(cluster, operator) as versions:
         if request.target:
-            chosen = destination.at_target(cluster, versions, request.target, operator)
-        elif isinstance(
-            last := destination.before_last(cluster, versions, operator, keeps_data=request.keeps_data), str
-        ):
-            return last
+            chosen: Destination | None = destination.at_target(cluster, versions, request.target, operator)
         else:
-            chosen = last
-    task, present, manifest = versions.task, versions.present, chosen.manifest
-    if request.target and versions.returns.request == _key(request) and present.version == manifest.version:
-        return f"the application is back at {chosen.title} already"
+            chosen = destination.before_last(cluster, versions, operator)
+    task, present, returns = versions.task, versions.present, versions.returns
+    started = replace(present, running=returns.running)
+    if not chosen:
+        return Done(f"the last deployment is taken back already; {destination.LIST}", started)
+    manifest = chosen.manifest
     _require_same_place(task, chosen, present)
     today, stack = task.latest(task.status.read()), stack_of(cluster.project) or task.stack
     around = Surroundings.of(mounts.as_deployed(stack, Layout.of(today)), task.archive, today)
@@ -170,17 +189,19 @@ def make(cluster: Cluster, request: DeploymentRequest, checks: Preflight, operat
         files=files.compare(task.repository, chosen, around, operator, only_code=request.keeps_data),
         loss=commits.loss_since(cluster, chosen.at, operator, has_migration=bool(chosen.deployment)),
     )
-    sharing.users_of_files(planned.files, around)
+    differing = planned.files.differences
+    has_same_code = present.version == manifest.version and not (differing.code or differing.new_code)
+    if returns.destination == planned.key and has_same_code and (request.keeps_data or not planned.loss.has_migrated):
+        return Done(f"the application is back at {chosen.title} already", started)
+    sharing.require_own_files(planned.files, around)
+    if planned.has_other_password or not request.keeps_data:
+        sharing.require_own_database(cluster, around.stack)
     choice = Choice(chosen.sources.data, until=chosen.at)
     checks.run(Check.SNAPSHOT, lambda: () if request.keeps_data else snapshot.of_whole(choice, manifest))
+    checks.run(Check.DEPLOYMENT, lambda: _kept_migration(chosen))
     if request.keeps_data:
         _check_schema(planned, checks)
         return planned
-    sharing.require_own_database(cluster, around.stack)
-    if chosen.deployment and not request.target:
-        for at in (at for at in chosen.deployment.earlier_changes if at < chosen.at):
-            hint = f"if that was a part of the deployment: {overview.command(at - 1e-6)}"
-            checks.note(f"the change of the schema at {shown_time(at)} stays", hint)
     source = Source(target=chosen.target, accept_loss=request.accept_loss)
     database = whole.plan(cluster, ClusterRequest(source=source, keeps_sequences=False), checks, operator)
     return replace(planned, database=database)
@@ -220,17 +241,20 @@ def listed(manifest: Manifest, paths: Sequence[str]) -> str:
     return abridged_list([files.named(manifest, path) for path in paths[:_NAMES_SHOWN]], len(paths))
 
 
-def _key(request: DeploymentRequest) -> str:
-    return repr((request.target, request.keeps_data))
+def _kept_migration(chosen: Destination) -> Iterator[Remark]:
+    """Report a target that lies after the migration of `docker compose run`."""
+    if (deployment := chosen.deployment) and deployment.migrated_at and deployment.migrated_at < chosen.at:
+        message = f"the deployment had migrated before that target, at {shown_time(deployment.migrated_at)}"
+        yield Remark(Verdict.MISSING, message, f"to take that back too: {overview.command(deployment.moments[0].at)}")
 
 
 def _check_schema(planned: Plan, checks: Preflight) -> None:
     """Refuse to keep rows whose tables the earlier version does not know."""
-    loss, deployment = planned.loss, planned.destination.deployment
+    loss = planned.loss
     if loss.has_altered:
         hint = Hint("to take the database back too, leave that option out", "restore")
         raise Refused("--keep-data: a table's definition has changed since the deployment", hint=hint)
-    if loss.has_migrated or loss.unread or (deployment and len(deployment.moments) > 1):
+    if loss.has_migrated or loss.unread:
         checks.note("tables, indexes or records of migrations may have been added since, and stay")
 
 

@@ -6,7 +6,7 @@ cancels the return. Afterwards a repeated command completes it, from its record 
 
 import time
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from haop.application import override_file
@@ -31,7 +31,7 @@ from haop.model.lsn import Lsn
 from haop.restore import cluster as whole
 from haop.restore import install, old_data, sequences
 from haop.restore.access import clients, passwords, trial
-from haop.restore.deployment import commits, containers, files, overview, sharing
+from haop.restore.deployment import commits, containers, files, overview
 from haop.restore.deployment.plan import Plan, listed
 from haop.restore.deployment.records import BEGUN_RETURN, RETURNS, BegunReturn, Returns
 from haop.restore.outcome import Check, RestoreOutcome
@@ -48,11 +48,11 @@ _MOST_RETURNS = 50
 def run(cluster: Cluster, plan: Plan, checks: Preflight, operator: Operator) -> RestoreOutcome:
     """Carry out a plan to which the operator has agreed."""
     checks.acknowledge()
-    going = Return(cluster, plan.task, _record(plan), checks, operator)
+    returning = Return(cluster, plan.task, _record(plan), checks, operator)
     restoring = whole.ClusterRestore(cluster, plan.database, checks, operator) if plan.database else None
-    with on_interrupt(operator.caution, lambda: going.interrupted), going.cancelled_on_error(restoring):
-        going.save()
-        containers.stage(plan.task.repository, going.begun.manifest, operator)
+    with on_interrupt(operator.caution, lambda: returning.interrupted), returning.cancelled_on_error(restoring):
+        returning.save()
+        containers.stage(plan.task.repository, returning.begun.manifest, operator)
         _stage_files(plan, checks, operator)
         with ExitStack() as swap:
             databases = list[str]()
@@ -60,47 +60,54 @@ def run(cluster: Cluster, plan: Plan, checks: Preflight, operator: Operator) -> 
                 swap.enter_context(restoring.staged())
                 databases = _stage_sequences(cluster, plan.database, checks, operator)
                 restoring.prepare()
-            swap.enter_context(going.turn())
-            going.stop(plan)
-            going.begin_swap(databases)
+            swap.enter_context(returning.turn())
+            returning.stop(plan)
+            returning.begin_swap(databases)
             if restoring:
                 checks.due_passwords = {}  # The earlier containers decide the passwords.
                 restoring.activate()
-            going.swap()
-            if restoring:
-                restoring.start(operator.consent, on_writable=lambda _: going.start())
-            going.start()
+            returning.swap()
+            if not restoring or cluster.project.spec.container:  # The database runs.
+                returning.start()
+            if restoring:  # The application must not wait for the standbys' clones.
+                restoring.start(operator.consent, on_writable=lambda _: returning.start())
+                returning.start()
     if restoring and plan.database:
         install.report_remarks(plan.database.recovery, checks, operator, shown=plan.database.recovery.remarks)
         if removal := old_data.removal(cluster, plan.database.node, restoring.moved):
             checks.note(removal)
-    return going.finish(plan.present.folder)
+    return returning.finish(plan.present.folder)
 
 
 def go_on(cluster: Cluster, begun: BegunReturn, checks: Preflight, operator: Operator) -> RestoreOutcome | None:
     """Complete a return that was interrupted, or else cancel it and return None."""
     if not (task := task_of(cluster)):
         raise Refused("the backup of the files was turned off during a return", hint="turn it on; then repeat this")
-    going = Return(cluster, task, begun, checks, operator)
+    returning = Return(cluster, task, begun, checks, operator)
     if not begun.swapping_since:
-        going.cancel()
+        returning.cancel()
         return None
     if not begun.keeps_data:
         if replacement.pending(cluster.project) or not cluster.engine.observe().primary:
             up.up(cluster, operator)
-        if not going.has_restored_database():
-            going.cancel()
+        if not returning.has_restored_database():
+            returning.cancel()
             return None
-        if going.has_later_version_run():  # It may have migrated the restored database, as after a reboot.
-            operator.warn("the later version has run again since the interrupted return", going.way_back)
-            going.cancel()
-            return None
+    # It may have migrated the restored database, as after a reboot, or be the owner's next deployment.
+    if containers.has_other_version_run(begun.manifest, begun.swapping_since, has_files=begun.has_files):
+        operator.warn("another version has run since the interrupted return", returning.way_back)
+        returning.cancel()
+        return None
     operator.caution(f"an earlier call has begun to restore {begun.summary}; that is completed")
-    checks.run(Check.SNAPSHOT, tuple)
-    with on_interrupt(operator.caution, lambda: going.interrupted), going.cancelled_on_error(None), going.turn():
-        going.swap()
-        going.start()
-    return going.finish(begun.manifest.folder)
+    containers.stage(task.repository, begun.manifest, operator)  # A prune may have removed an image since.
+    with (
+        on_interrupt(operator.caution, lambda: returning.interrupted),
+        returning.cancelled_on_error(None),
+        returning.turn(),
+    ):
+        returning.swap()
+        returning.start()
+    return returning.finish(begun.manifest.folder)
 
 
 class Return:
@@ -110,6 +117,7 @@ class Return:
         self._cluster, self._task, self._checks, self._operator = cluster, task, checks, operator
         self.begun = begun
         self._is_started = self._is_cancelled = False
+        self._unsaved: Collection[str] = ()  # The problems of the point's last snapshot.
 
     @property
     def way_back(self) -> str:
@@ -153,19 +161,26 @@ class Return:
         manifest, differing = self.begun.manifest, plan.files.differences
         services = {*plan.present.service_versions}
         if not plan.database:
+            changed = filter(plan.files.changes, plan.files.places)
             services = {
                 *containers.to_replace(manifest, plan.present),
-                *sharing.users_of_files(plan.files, plan.around),
+                *(service for place in changed for service in plan.around.users(place, manifest).services),
             }
         running = [listed for listed in self._task.containers() if other_project.runs(listed)]
         due = {listed["Id"]: service_of(listed) for listed in running if service_of(listed) in services}
         self._write(replace(self.begun, stopped=tuple(due)))
         dumped = {service for service, dump in self._task.status.read().dumped.dumps.items() if dump.snapshot}
         self._stop([container for container, service in due.items() if service not in dumped])
-        if any(manifest.has_database_at(path) for path in differing.databases):  # No restore leaves them as they are.
+        if differing.databases:  # The swap deletes their present files.
             with self._operator.step("save the last writes of the other databases") as report:
                 self._take_snapshot(report)
         self._stop([container for container, service in due.items() if service in dumped])
+        if differing.databases and self._task.status.read().dumped.problems:
+            with self._operator.step("save the files of the stopped databases") as report:
+                self._take_snapshot(report)
+        for problem in self._unsaved:
+            record = self._checks.unknown if plan.database else self._checks.note
+            record(f"the restore point may lack a part of the later state: {problem}")
         if plan.database and not (plan.discards or plan.request.target):
             at = plan.destination.at
             if not commits.loss_since(self._cluster, at, self._operator, has_migration=True).is_none:
@@ -182,7 +197,7 @@ class Return:
         self._write(replace(self.begun, position=position, sequences=values, swapping_since=time.time()))
 
     def swap(self) -> None:
-        """Put the files and the containers into place. A protected database runs by then, so start the application."""
+        """Put the files and the containers into place."""
         begun, checks = self.begun, self._checks
         if not begun.has_files:
             self._stop(begun.stopped)  # Docker may have started them at a boot.
@@ -202,22 +217,22 @@ class Return:
                 override_file.write(stack.override)  # An earlier file may start a second server on the node's data.
             self._write(replace(begun, has_files=True))
         containers.replace(begun.manifest, self._operator)
-        if self._cluster.project.spec.container:
-            self.start()
 
     def start(self) -> None:
         """Start the application once, on a database that issues no id twice and takes the application's password."""
         if self._is_started:
             return
         sequences.advance(self._cluster, self.begun.sequences)
-        for role in _fit_passwords(self._cluster):
+        for role in _fit_passwords(self._cluster) if self.begun.sets_passwords else ():
             self._checks.note(f"the role {role} has got the password of the earlier containers")
         self._is_started = True
-        with suppress(HaopError):  # `finish` reports each service that does not run.
+        try:
             containers.start(self.begun.manifest, self._operator)
+        except HaopError as error:
+            self._checks.missing(f"the application has not started: {error.message}", error.hint)
 
     def finish(self, later_folder: str) -> RestoreOutcome:
-        """Observe the application, clean up, and record the return."""
+        """Record the return, clean up, and observe the application."""
         begun, checks, operator, project = self.begun, self._checks, self._operator, self._cluster.project
         earlier = RETURNS.read_if_intact(project) or Returns()
         period = (begun.swapping_since, time.time())
@@ -226,18 +241,19 @@ class Return:
             Returns(
                 periods=(*earlier.periods[-_MOST_RETURNS:], period),
                 points=(*earlier.points[-_MOST_RETURNS:], begun.point),
-                request=begun.request,
+                destination=begun.destination,
+                running=begun.manifest.running,
                 bad_images=begun.bad_images,
             ),
         )
-        try:
-            containers.require_running(begun.manifest, operator)
-        except HaopError as error:
-            checks.missing(f"the application does not work: {error.message}", error.hint)
-        checks.run(Check.LOGIN, lambda: trial.of_application(self._cluster, operator))
-        checks.run(Check.DEPLOYMENT, lambda: containers.threats(begun.manifest, begun.bad_images, later_folder))
         with tolerated("staged files may be left in folders named .haop-restore"):
             files.discard(self._task.repository, begun.tops, operator)
+        audit.record(project, "restore deployment", begun.summary)
+        BEGUN_RETURN.remove(project)
+        with on_interrupt(operator.caution, lambda: f"the return is complete, but not verified; {self.way_back}"):
+            containers.verify(begun.manifest, checks, operator)
+            checks.run(Check.LOGIN, lambda: trial.of_application(self._cluster, operator))
+        checks.run(Check.DEPLOYMENT, lambda: containers.threats(begun.manifest, begun.bad_images, later_folder))
         # Without this snapshot, a deployment that follows at once would seem to have replaced the later version.
         with (
             tolerated("the earlier version has no new snapshot yet"),
@@ -245,8 +261,6 @@ class Return:
             in_turn(self._task, report),
         ):
             self._task.take_snapshot([ClusterBackups(self._cluster)], report)
-        audit.record(project, "restore deployment", begun.summary)
-        BEGUN_RETURN.remove(project)
         if not begun.keeps_data:
             hint = f'to get some back: haop restore rows TABLE --where "CONDITION" --to-name {begun.point}'
             checks.note("the later rows stay in the backups", hint)
@@ -280,20 +294,11 @@ class Return:
         history = History.parse(present, text.splitlines())
         return not (history and history.has(int(timeline), Lsn.parse(lsn)))
 
-    def has_later_version_run(self) -> bool:
-        """Return whether a container with an image that is taken back was started since the swap began."""
-        ids = {listed["Id"] for listed in self._task.containers() if listed["ImageID"] in self.begun.bad_images}
-        with other_project.opened(self._task.stack.project.name) as docker:
-            return any(
-                later.id in ids and later.started_at > self.begun.swapping_since for later in docker.containers()
-            )
-
     def _take_snapshot(self, report: Report) -> None:
         began = time.time()
         taken = self._task.take_snapshot([ClusterBackups(self._cluster)], report, name=self.begun.point)
         self._write(replace(self.begun, saved_at=taken.began or began))
-        for problem in taken.problems:
-            self._checks.note(f"the snapshot of the later state is not complete: {problem}")
+        self._unsaved = taken.problems
 
     def _stop(self, ids: Collection[str]) -> None:
         running = [listed for listed in self._task.containers() if listed["Id"] in ids and other_project.runs(listed)]
@@ -313,9 +318,10 @@ def _record(plan: Plan) -> BegunReturn:
     services = earlier.service_versions.keys()
     return BegunReturn(
         summary=plan.summary,
-        request=plan.key,
+        destination=plan.key,
         manifest=replace(earlier, running=tuple(sorted(services & {*earlier.running, *now} or services))),
         keeps_data=not plan.database,
+        sets_passwords=bool(plan.database) or plan.has_other_password,
         point=f"before-return-{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}",
         tops=plan.files.tops,
         link=plan.link,

@@ -12,9 +12,10 @@ class BegunReturn:
     """A return that has begun, with all that a repeated command needs to complete or cancel it."""
 
     summary: str
-    request: str  # see `Returns`
+    destination: str  # see `Returns`
     manifest: Manifest = field(repr=False)  # of the earlier version; `running` has the services to start
     keeps_data: bool
+    sets_passwords: bool
     point: str  # The name of the restore point that leads back.
     tops: Mapping[str, str]  # the snapshots' path of each folder and volume that gets staged files
     link: tuple[str, str] | None = None  # A symbolic link, and the release to which it must lead again.
@@ -33,7 +34,8 @@ class Returns:
 
     periods: tuple[tuple[float, float], ...] = ()  # A container that was created in one is no deployment.
     points: tuple[str, ...] = ()  # The restore points that lead back.
-    request: str = ""  # The target and the options of the last return, which changes nothing if it is repeated.
+    destination: str = ""  # The moment and the options of the last return, which changes nothing if it is repeated.
+    running: tuple[str, ...] = ()  # The services that it has started.
     bad_images: Mapping[str, str] = field(
         default_factory=dict
     )  # The names of the images that it has taken back, by ID.

@@ -22,26 +22,23 @@ def require_own_database(cluster: Cluster, stack: Stack) -> None:
     """Refuse if a container that the return would not stop uses the database."""
     if names := sorted({*_other_clients(cluster, stack)}):
         hint = Hint(
-            f"to keep every row: --keep-data; if its rows may go back too: docker stop {' '.join(names)}; then repeat "
-            "the command",
+            f"to keep every row: --keep-data; if their rows and password may go back too: docker stop "
+            f"{' '.join(names)}; then repeat the command",
             "restore",
         )
         raise Refused(f"the database is also used by {', '.join(names)}, whose rows would go back too", hint=hint)
 
 
-def users_of_files(returning: FileReturn, around: Surroundings) -> set[str]:
-    """Return the services that mount files which change. Refuses if another stack uses them."""
-    manifest, services = returning.comparison.manifest, set[str]()
+def require_own_files(returning: FileReturn, around: Surroundings) -> None:
+    """Refuse if a container outside the stack can write to a mount that goes back, or reads files that change."""
     own = {listed["Names"][0][1:] for listed in around.stack.observe().image_users}
     for place in returning.places:
         if not (changes := returning.changes(place)) and returning.comparison.only_code:
             continue
-        users = around.users(place, manifest)  # That refuses a container that writes there.
+        users = around.users(place, returning.comparison.manifest)  # That refuses a container that writes there.
         if changes and (others := sorted(users.others - own)):
             hint = f"stop it, and repeat the command: docker stop {' '.join(others)}"
             raise Refused(f"{place.described()} is also used by {', '.join(others)}", hint=hint)
-        services |= {*users.running.values()} if changes else set()
-    return services
 
 
 def _other_clients(cluster: Cluster, stack: Stack) -> Iterator[str]:

@@ -65,9 +65,9 @@ def test_service_that_keeps_everything_gives_no_verdict(calendar):
     assert verdict(calendar, HAOP_KEEP="") == ()
 
 
-def jobs_of_prune(calendar, retained, members=()):
+def jobs_of_prune(calendar, retained, members=(), kept=()):
     archive = calendar.cluster.project.spec.sidecars[Archive.name]
-    status, repository = Mock(members=members, read=Status), Mock()
+    status, repository = Mock(members=members, read=lambda: Status(kept=dict(kept))), Mock()
     selection = Mock(repository=archive.repository)
     task = Task(
         stack=Stack("shop", (Database("db"),)),
@@ -119,3 +119,21 @@ def test_worker_keeps_the_snapshots_that_the_backups_need(backups, kept):
 
     forgotten = restic.run.call_args_list[0].args[1:]
     assert [age for age in ends if str(age) not in forgotten] == kept
+
+
+def test_over_hosts_a_kept_backup_keeps_its_snapshots(calendar):
+    now = time.time()
+    (job,) = jobs_of_prune(calendar, tuple, members=("etcd1",), kept={"kept": now - 500.5 * DAY})
+    restic = Mock(backend=Mock(refuses_deletion=False))
+    restic.snapshots.return_value = [
+        Snapshot(
+            id=str(age),
+            began=now - age * DAY - 5,
+            ended=now - age * DAY,
+            cluster_id=socket.gethostname(),
+            tags={maintenance.NAME: "kept"} if age == 499 else {},
+        )
+        for age in (502, 501, 500, 499, 498, 400, 0)
+    ]
+    maintenance.prune(Mock(newest=restic), job)
+    assert {*restic.run.call_args_list[0].args[1:]} == {"502", "498"}

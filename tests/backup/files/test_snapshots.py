@@ -50,6 +50,15 @@ def test_volume_comes_back_with_owners_links_and_holes(stack):
     assert described(restored(stack, "uploads")) == described(uploads(stack))
 
 
+def test_program_comes_back_with_its_capabilities(stack):
+    program, capability = write(uploads(stack) / "ping", "a program"), bytes.fromhex("0100000200200000" + "00" * 12)
+    os.setxattr(program, "security.capability", capability)
+    stack.haop("backup")
+    program.unlink()
+    assert os.getxattr(restored(stack, "uploads/ping"), "security.capability") == capability
+    program.unlink()
+
+
 def test_excluded_paths_and_haops_folder_are_in_no_snapshot(stack):
     write(uploads(stack) / "half.tmp", "half")
     stack.haop("backup")

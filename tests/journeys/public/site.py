@@ -136,7 +136,12 @@ class Site(Machine):
         volumes = self._inspect("volume", {mount["Name"] for mount in mounts if mount["Type"] == "volume"})
         rows = "SELECT count(*), md5(string_agg(id::text, chr(10) ORDER BY id)) FROM notes"
         found = {
-            "container": {details["Name"][1:]: _container(details) for details in containers},
+            "container": {
+                details["Name"][1:]: _container(
+                    details, is_made_by_compose=details["Config"]["Labels"][_SERVICE] in self._stack.with_copied_secrets
+                )
+                for details in containers
+            },
             "network": {each["Name"]: _resource(each, _NETWORK_KEYS) for each in networks},
             "volume": {each["Name"]: _resource(each, ("Driver", "Options", "Labels")) for each in volumes},
             "file": self._files(containers),
@@ -201,18 +206,22 @@ def _endpoints(details: Keys) -> Keys:
     return details["NetworkSettings"]["Networks"]
 
 
-def _container(details: Keys) -> Keys:
+def _container(details: Keys, *, is_made_by_compose: bool) -> Keys:
     def aliases(endpoint: Keys) -> list[str]:
         """Before version 26, Docker adds the short ID at a start."""
         return sorted({*(endpoint["Aliases"] or ())} - {details["Id"][:12]})
 
     host, state = {**details["HostConfig"]}, details["State"]
     # A restored container names its anonymous volumes there. `Mounts` below shows that they are the same.
-    host["Mounts"] = [each for each in host.get("Mounts") or () if not _ANONYMOUS.fullmatch(each["Source"])]
+    named = (mount for mount in host.get("Mounts") or () if not _ANONYMOUS.fullmatch(mount["Source"]))
+    host["Mounts"] = sorted(named, key=lambda mount: mount["Target"])  # Compose lists them in any order.
     config = {**details["Config"], "Env": {each.partition("=")[0]: each for each in details["Config"]["Env"]}}
     if host["NetworkMode"].startswith("container:"):
         # Compose's hash includes the other container's ID, so the next `docker compose up` replaces this one.
         own = (_HASH, f"{_COMPOSE}.replace")
+        config["Labels"] = {name: value for name, value in config["Labels"].items() if name not in own}
+    if is_made_by_compose:  # A restore creates it alone, so Compose leaves the other services out of its labels.
+        own = (f"{_COMPOSE}.depends_on", f"{_COMPOSE}.replace")
         config["Labels"] = {name: value for name, value in config["Labels"].items() if name not in own}
     return {
         **{key: details[key] for key in ("Image", "Path", "Args")},

@@ -39,6 +39,7 @@ class Stack:
     compose_file: str = "compose.yaml"
     subfolder: str = ""
     files: Mapping[str, str | Keys] = field(default_factory=dict)
+    with_copied_secrets: tuple[str, ...] = ()  # Only Compose can create these services.
     exported: Mapping[str, str] = field(default_factory=dict)  # No file has these variables.
     preparation: str = ""
     compose_options: str = ""
@@ -235,6 +236,7 @@ def _zulip() -> Stack:
     return Stack(
         name="zulip",
         source="zulip/docker-zulip: compose.yaml",
+        with_copied_secrets=("chat",),
         files={**files, **_build_context("."), "compose.override.yaml": override, ".env": "MAIL_PASSWORD=of-mail\n"},
         services={
             "db": _postgres("rows", environment=login, secrets=["database"], attach=False, **_UNLESS_STOPPED),

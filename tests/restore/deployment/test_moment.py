@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from haop.application.docker_record import DockerRecord
-from haop.backup.changes.model import Change, Kind
+from haop.backup.changes.model import Addition, Change, Kind
 from haop.backup.commit import Commit
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import DEPLOYED, Snapshot
@@ -27,6 +27,10 @@ def work(at, table="orders", kind=Kind.INSERTED, rows=1):
     return Work(
         at=at, changes=[Change(kind=kind, database="shop", table=("public", table), oid=len(table), rows=rows, **place)]
     )
+
+
+def added(at, *, renames=False, is_undone=False):
+    return Work(at=at, addition=Addition(Commit(Lsn(1)), None, is_undone, renames), is_undone=is_undone)
 
 
 def altered(at):
@@ -72,7 +76,7 @@ def step(before, after, periods=()):
         ({}, [work(START - 1), altered(START + 2), work(START + 9)], [START]),
         ({}, [work(START - 1), work(START + 9)], [START]),
         ({}, [altered(START - 20), altered(START - 18)], [START - 20, START]),
-        ({}, [Work(at=START - 20, adds=True)], [START - 20, START]),
+        ({}, [added(START - 20)], [START - 20, START]),
         ({}, [altered(START - 600), altered(START - 20)], [START - 600, START - 20, START]),
         ({}, [altered(START - 600), altered(START + 2)], [START]),
         ({"built_at": START - 60}, [altered(START - 600)], [START]),
@@ -101,13 +105,18 @@ def test_moment_is_before_the_new_versions_first_commit_or_in_doubt(timing, writ
         ([(START + 10, str(START), "of the first release", False)], START + 10, None),
         ([(START - 40, "run", "2", True), (START + 10, str(START), "2", False)], START + 10, START - 40),
         ([(START - 40, "run", "of the first release", True)], START, None),
+        ([(START - 40, "run", "built again since", True)], START, START - 40),
+        ([(START - 9000, "of cron", "2", True)], START, None),
         ([(50, "taken back before", "2", False)], START, None),
     ],
 )
 def test_only_a_start_with_the_new_image_or_container_counts(starts, started_at, one_off_at):
-    seen = [Start(at=at, container=id_, image=image, is_one_off=is_one_off) for at, id_, image, is_one_off in starts]
+    seen = [
+        Start(at=at, container=id_, service="web", image=image, is_one_off=is_one_off)
+        for at, id_, image, is_one_off in starts
+    ]
     timing = moment.timing(step(manifest(web=("1", 100)), manifest(web=("2", START))), seen, 0)
-    assert (timing.started_at, timing.one_off_at) == (started_at, one_off_at)
+    assert (timing.started_at, moment.with_one_off(timing, []).one_off_at) == (started_at, one_off_at)
 
 
 def test_same_containers_again_and_another_image_of_the_database_are_the_same_version():
@@ -150,7 +159,7 @@ def test_loss_counts_the_commits_by_table_without_the_first_migration():
         work(START + 60, rows=2),
         work(START + 70, "carts", Kind.DELETED, 7),
         altered(START + 600),
-        Work(at=START + 700, adds=True, is_undone=True),
+        added(START + 700, is_undone=True),
     ]
     loss = commits.counted(written, [], migration_until=START + 3600)
     assert (loss.migration_commits, loss.commits, loss.has_altered) == (3, 4, True)
@@ -158,3 +167,27 @@ def test_loss_counts_the_commits_by_table_without_the_first_migration():
         "public.orders in shop": {Kind.INSERTED: 3, Kind.COLUMNS_CHANGED: 1},
         "public.carts in shop": {Kind.DELETED: 7},
     }
+
+
+def test_one_off_container_that_has_migrated_counts_however_early_it_was():
+    timing = Timing(previous_at=0, started_at=START, one_offs=(100, 200, START - 5))
+    assert moment.with_one_off(timing, [altered(203)]).one_off_at == 200
+
+
+@pytest.mark.parametrize(
+    ("at", "migrated_at", "is_last", "is_earlier_version"),
+    [
+        (1, 2, False, True),
+        (3, 2, True, False),
+        (1259, 1260, True, True),
+        (1259, 1260, False, False),
+        (1, None, True, False),
+    ],
+)
+def test_target_before_a_versions_own_migration_has_the_version_before_it(at, migrated_at, is_last, is_earlier_version):
+    assert destination.precedes_migration(at, 0, migrated_at, is_last=is_last) == is_earlier_version
+
+
+def test_renamed_table_is_a_changed_definition_and_a_new_one_is_none():
+    losses = (commits.counted([added(START, renames=renames)], [], migration_until=0) for renames in (True, False))
+    assert [(loss.has_migrated, loss.has_altered) for loss in losses] == [(True, True), (True, False)]

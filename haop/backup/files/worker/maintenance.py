@@ -37,11 +37,11 @@ def prune(repositories: Repositories, job: Prune) -> int:
         since = min([time.time() - job.keep_seconds, *(backup.ended for backup in job.backups if backup.has_later_wal)])
     else:
         since = min(time.time(), snapshots[-1].began) - job.keep_seconds
-    names = {backup.id for backup in job.backups}
+    names = {*(backup.id for backup in job.backups), *job.kept}
     removable = [snapshot for snapshot in listed if snapshot.tags.get(NAME) not in names]
     if not (restic.backend.folder and job.backups):  # Another cluster's backups never expire, and are not known here.
         removable = [snapshot for snapshot in removable if snapshot.cluster_id == socket.gethostname()]
-    moments = [*(backup.ended for backup in job.backups), *job.moments, *job.held]
+    moments = [*(backup.ended for backup in job.backups), *job.moments, *job.kept.values(), *job.held]
     thin = thinned(snapshots, time.time() - _INTERIM_SECONDS, job.held)
     old = expired([snapshot for snapshot in snapshots if snapshot.id not in thin], since, moments)
     ids = unneeded(listed, {*thin, *(snapshot.id for snapshot in old)}, {snapshot.id for snapshot in removable})

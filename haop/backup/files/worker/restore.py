@@ -33,6 +33,9 @@ from haop.backup.files.worker.swap import STAGED, staging_for
 from haop.errors import HaopError
 from haop.system import programs
 
+# SELinux labels belong to a machine's policy, and the other attributes of the kernel need more rights.
+XATTRS = ("--include-xattr=user.*", "--include-xattr=system.*", "--include-xattr=security.capability")
+
 
 def run(repositories: Repositories, job: Restore) -> RestoredFiles:
     """Restore each placement, and flush the files to their disks."""
@@ -177,9 +180,8 @@ class MountRestore:
     def _download(self, snapshot: str, path: str, part: str, *selection: str) -> None:
         """Restore from the folder above the mount, because restic gives its target no owner and no mode."""
         source, target = f"{snapshot}:{PurePosixPath(path).parent}", f"--target={self._staging / part}"
-        options = ("--sparse", "--exclude-xattr=security.*", "--exclude-xattr=trusted.*")  # they need more rights
         restic = self._repositories.holding(snapshot)
-        restic.run("restore", source, target, *selection, *options, fills=self._staging)
+        restic.run("restore", source, target, *selection, "--sparse", *XATTRS, fills=self._staging)
 
     def _install_sqlite_copies(self, pattern: str) -> None:
         """Put the consistent copy in place of each SQLite file that was in use; any other keeps its exact bytes."""
@@ -232,8 +234,13 @@ class MountRestore:
                 # Compose must be able to read its files, which root always can.
                 is_needed = job.user and is_read_by_compose(path.removeprefix(f"{top}/"))
                 is_unused = mount.location.startswith("/") and old.user not in mount.users
-                if is_unused or (mount.name == COMPOSE_FOLDER and is_needed):
-                    os.lchown(path, job.user, job.group if status.st_gid == old.group else -1)
+                owner = job.user, job.group if status.st_gid == old.group else status.st_gid
+                # Even a change to the same owner clears a file's capabilities and setuid bit.
+                if (is_unused or (mount.name == COMPOSE_FOLDER and is_needed)) and owner != (
+                    status.st_uid,
+                    status.st_gid,
+                ):
+                    os.lchown(path, *owner)
 
     def _restore_attributes(self, top: Path, target: Path) -> None:
         """Give an empty folder the mount's owner, mode and ACL. The Compose folder stays the operator's."""

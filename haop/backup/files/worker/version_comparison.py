@@ -4,11 +4,13 @@ Code, data and databases differ in the snapshot from which they come, and in wha
 
 - Code goes back exactly, so a file that the deployment has added is removed.
 - An upload goes back only if it was changed or deleted since, and a later one stays.
+- Any other file is code if the deployment has changed it.
 - The files of a database go back as a whole.
 """
 
 import glob
 import os
+import re
 import stat
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -21,19 +23,21 @@ from typing import Any
 from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.files.file_kinds import is_code, is_read_by_compose
-from haop.backup.files.manifest import Mount, outermost
+from haop.backup.files.manifest import Mount, outermost, snapshot_path
 from haop.backup.files.protocol import STAGING, WORK, CompareVersion, Differences, Snapshot
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import FAILED, as_listed
 
 _STAYING, _CONFIG = {".git", STAGING}, "haop.toml"
+_UPLOADS = re.compile(r"(^|/)(media|uploads?|storage)/")
+_SETTINGS = re.compile(r"\.(conf|css|html|ini|json|toml|ya?ml)$")
 _GO_MODES = {1 << 23: stat.S_ISUID, 1 << 22: stat.S_ISGID, 1 << 20: stat.S_ISVTX}
 
 
 class Role(Enum):
     CODE = auto()
-    BESIDE_CODE = auto()  # Another file of the Compose folder that no container mounts, such as a note.
+    EITHER = auto()  # A setting or a note, say. It is code if it was changed with the deployment's checkout.
     DATA = auto()
 
 
@@ -125,14 +129,19 @@ class Comparison:
 
     def _compare_file(self, node: Mapping[str, Any], mount: Mount, snapshot: Snapshot) -> None:
         job, path = self.job, node["path"]
-        role = self._role(path, mount)
-        if self._source(role, mount) != snapshot or (job.only_code and role is Role.DATA):
+        role, present = self._role(path, mount), _status(path)
+        if role is Role.EITHER:
+            is_later = present.st_ctime >= job.checkout_until if present else snapshot != job.code
+            if is_later and mount.path not in job.mounted:
+                return
+            role = Role.DATA if is_later else role
+        if self._source(role, path, mount) != snapshot or (job.only_code and role is Role.DATA):
             return
-        if role is Role.CODE:
+        if role is not Role.DATA:
             self._listed.add(path)
-        if not (present := _status(path)):
+        if not present:
             # The present file of a name that is no UTF-8 is found only after the download.
-            self.candidates[path] = Candidate(snapshot.id, role, "\ufffd" not in path, "\ufffd" not in path)
+            self.candidates.setdefault(path, Candidate(snapshot.id, role, "\ufffd" not in path, "\ufffd" not in path))
             return
         has_same_time = abs(present.st_mtime - datetime.fromisoformat(node["mtime"]).timestamp()) < 1e-3
         looks_changed = not has_same_time or (node["type"] == "file" and node.get("size", 0) != present.st_size)
@@ -141,7 +150,6 @@ class Comparison:
             may_differ = present.st_ctime >= job.until and not is_of_earlier_version
         else:
             may_differ = looks_changed or present.st_ctime >= snapshot.began
-            may_differ &= role is Role.CODE or present.st_ctime < job.checkout_until
         if may_differ:
             self.candidates[path] = Candidate(snapshot.id, role, is_missing=False, looks_changed=looks_changed)
 
@@ -149,23 +157,31 @@ class Comparison:
         return next((mount for mount in self._mounts if is_in(path, mount.path)), None)
 
     def _role(self, path: str, mount: Mount) -> Role:
-        relative = path.removeprefix(f"{mount.path}/")
-        if path in self._tracked or mount.is_file:
+        relative, is_written = path.removeprefix(f"{mount.path}/"), mount.path in self.job.written
+        if path in self._tracked or self._is_for_compose(path, mount):
             return Role.CODE
-        if mount.is_data:
+        if mount.is_file:
+            return Role.EITHER
+        if mount.is_data or (is_written and _UPLOADS.search(relative)):
             return Role.DATA
-        # A file of SQL outside the folders of a program is rather a dump.
-        is_program = is_code(relative.removesuffix(".sql"))
-        if is_program or (mount.name == COMPOSE_FOLDER and is_read_by_compose(relative)):
+        is_program = is_code(relative.removesuffix(".sql"))  # Outside the folders of a program, that is rather a dump.
+        if is_program and not (self._tracked and is_in(path, snapshot_path(self.job.manifest.folder))):
             return Role.CODE
-        return Role.DATA if mount.targets else Role.BESIDE_CODE
+        return Role.DATA if is_written and not (is_program or _SETTINGS.search(relative)) else Role.EITHER
 
-    def _source(self, role: Role, mount: Mount) -> Snapshot:
+    def _is_for_compose(self, path: str, mount: Mount) -> bool:
+        if mount.is_file:
+            return mount.path not in self.job.mounted
+        return mount.name == COMPOSE_FOLDER and is_read_by_compose(path.removeprefix(f"{mount.path}/"))
+
+    def _source(self, role: Role, path: str, mount: Mount) -> Snapshot:
         if role is Role.DATA:
             return self.job.data
-        return self.job.folder if role is Role.CODE and not mount.targets else self.job.code
+        is_unmounted_code = role is Role.CODE and mount.path not in self.job.mounted
+        return self.job.folder if is_unmounted_code or self._is_for_compose(path, mount) else self.job.code
 
     def _new_code(self) -> Iterator[str]:
+        """Yield the code that the earlier version lacks. A script that came at another time is the owner's own."""
         pending = [mount.path for mount in self._mounts if not (mount.is_data or mount.is_file)]
         data, files = {mount.path for mount in self._mounts if mount.is_data}, [*self._tracked]
         while pending:
@@ -176,10 +192,12 @@ class Comparison:
                 pending += [child for child in inner if child not in self._skipped and child not in data]
         for path in files:
             mount, present = self._mount_of(path), _status(path)
-            is_file = present and (stat.S_ISREG(present.st_mode) or stat.S_ISLNK(present.st_mode))
-            if not (mount and is_file and self._role(path, mount) is Role.CODE) or self.is_listed(path):
+            if not (mount and present and (stat.S_ISREG(present.st_mode) or stat.S_ISLNK(present.st_mode))):
                 continue
-            if self._skipped.isdisjoint((path, *map(str, PurePosixPath(path).parents))):
+            is_deployed = path in self._tracked or self.job.checkout_since <= present.st_ctime < self.job.checkout_until
+            is_deployed |= self._is_for_compose(path, mount) and present.st_ctime < self.job.checkout_until
+            is_new = is_deployed and self._role(path, mount) is Role.CODE and not self.is_listed(path)
+            if is_new and self._skipped.isdisjoint((path, *map(str, PurePosixPath(path).parents))):
                 yield path
 
 
@@ -198,11 +216,11 @@ def compare(repositories: Repositories, job: CompareVersion) -> Differences:
 def database_files(job: CompareVersion) -> dict[str, list[str]]:
     """Return the paths that go back together, by the folder of their server or by their SQLite file."""
     manifest = job.manifest
-    whole = {path: [path] for path in manifest.database_paths}
+    whole = {path: [path] for path in (*manifest.database_paths, *job.of_servers)}
     for dump in manifest.dumps.values():
         # Redis may share its folder with the application.
         redis_files = [f"{dump.top}/{name}" for name in (dump.rdb_file, *dump.live)]
-        whole = {path: paths for path, paths in whole.items() if not is_in(path, dump.folder)}
+        whole = {path: paths for path, paths in whole.items() if not is_in(path, dump.folder) and path != dump.top}
         whole[dump.folder] = redis_files if dump.rdb_file else [dump.folder]
     for path in whole.keys() & {*manifest.sqlite_files}:
         whole[path] += [path + suffix for suffix in SQLITE_JOURNALS]

@@ -215,7 +215,10 @@ def _delete(path: Path) -> None:
         return
     if os.path.realpath(path.parent) != str(path.parent):  # Root must not be led into another mount.
         raise HaopError(f"the folder {path.parent.name} has become a symbolic link")
-    shutil.rmtree(path) if is_folder(path) else path.unlink()
+    if is_folder(path):
+        shutil.rmtree(path)
+    else:
+        path.unlink()
 
 
 def _flush(folders: list[str] | tuple[str, ...]) -> None:
