@@ -187,7 +187,7 @@ class BackupFeature(Feature):
                 hint=f'create their folder on another host, and name that under [backup]: second_host = "{other}"',
             )
         offsite = spec.sidecars.get(Offsite.name)
-        if isinstance(offsite, Offsite) and not (offsite.include_configuration or spec.hosts):
+        if isinstance(offsite, Offsite) and not offsite.include_configuration:
             yield advice(
                 code="offsite-data-only",
                 node=Offsite.name,

@@ -8,11 +8,12 @@ import pytest
 import yaml
 
 from haop.application.compose_project import ComposeProject
+from haop.core.operations import init
 from haop.core.operations.other_machine import parse_spec
-from haop.core.project import applied
+from haop.core.project import applied, env_file, rendering
 from haop.errors import Refused
 from haop.model.config.sizing import Machine
-from haop.restore.machine import application, compose_files, machine
+from haop.restore.machine import application, compose_files, machine, new_cluster, stored
 from haop.restore.machine.stored import StoredProject
 from tests import support
 
@@ -136,3 +137,30 @@ backup.repository = "/mnt/backups"
 
     (document,) = map(yaml.safe_load, planned.found.stand_in.values())
     assert (document["name"], document["services"]["db"]["container_name"]) == ("pg-ha-database", "pg")
+
+
+def test_cluster_over_hosts_comes_back_with_its_roles_settings_and_passwords_but_no_host(tmp_path):
+    config = """
+    cluster = {name = "shop", postgres = 17, runtime = "hosts", engine = "patroni", environment = "production"}
+    database = {name = "shop", owner = "clerk", hba = ["host shop clerk scram-sha-256"]}
+    databases = [{name = "wiki", owner = "wiki"}]
+    roles = [{name = "reports"}]
+    postgres.parameters = {work_mem = "9MB", "pg_stat_statements.max" = 200}
+    compose = {image = "postgis/postgis:17-3.5"}
+    hosts = [{name = "h1", docker = "ssh://ops@h1", address = "10.0.0.1"}]
+    nodes = [{name = "db3", port = 5432}, {name = "db4", port = 5436}]
+    """
+    files = {"haop.toml": config, ".env": "CLUSTER_ID=lost\nDATABASE_PASSWORD='a$b'\nROLE_WIKI_PASSWORD=c\n"}
+    packed = applied.encode({applied.OF_HOSTS + name: text.encode() for name, text in files.items()})
+    new = rendering.project_files(
+        init.specification(tmp_path, init.InitOptions(name="shop", postgres=17), "compose"), None
+    )
+
+    carried = new_cluster.carried_from_hosts(new, stored._unpack(packed.decode()))
+
+    spec, theirs, values = parse_spec(carried["haop.toml"]), parse_spec(config), env_file.values(carried[".env"])
+    for key in ("database", "owner", "hba", "databases", "roles", "parameters", "environment"):
+        assert getattr(spec, key) == getattr(theirs, key)
+    assert (bool(spec.hosts), spec.compose.image) == (False, theirs.compose.image)
+    assert (values["DATABASE_PASSWORD"], values["ROLE_WIKI_PASSWORD"]) == ("a$b", "c")
+    assert values["CLUSTER_ID"] != "lost"

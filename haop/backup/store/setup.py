@@ -29,7 +29,6 @@ class Owner:
     identifier: Callable[[], str | None] = lambda: None  # asks for its system identifier; None: a new database
     bytes: Callable[[], int | None] = lambda: _NEW_DATABASE_BYTES  # asks for its size; None: unknown
     in_container: bool = True  # where its offsite service runs
-    is_over_hosts: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +82,7 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         drill_seconds=DRILL_DAYS * 86400 if chosen is None else chosen,
         database_bytes=owner.bytes(),
         access=client.access,
-        includes_configuration=not (owner.is_over_hosts or is_declined),
+        includes_configuration=not is_declined,
         is_password_new=not access.password,
         refuses_deletion=refuses_deletion,
         replaces=None if is_present else present.get(STORE),

@@ -90,8 +90,7 @@ def _with_plain_defaults(cluster: Cluster) -> Cluster:
         for key, count in missing.items():
             period = key.removeprefix("keep_")
             Terminal().remark(f"on by default: {count} {period} backups stay; to decline: {key} = 0 under [backup]")
-    can_store_configuration = Offsite.name in sidecars and not cluster.project.spec.hosts
-    if can_store_configuration and "include_configuration" not in tables[Offsite.name]:
+    if Offsite.name in sidecars and "include_configuration" not in tables[Offsite.name]:
         Terminal().remark(
             "on by default: the store gets haop.toml and .env, encrypted; to decline: "
             "include_configuration = false under [offsite]"

@@ -56,7 +56,7 @@ def create(
     if options.engine == "patroni" and store.alerts.heartbeat and not store.alerts.addresses:
         raise Refused(f"over several hosts, {HEARTBEAT} needs {NOTIFY_URLS}", hint="set both, or neither")
     if offsite is not None:
-        store.test(Owner(in_container=init.runs_in_containers(options), is_over_hosts=options.engine == "patroni"))
+        store.test(Owner(in_container=init.runs_in_containers(options)))
     done = init.initialise(root, options)
     if store.plan:
         refresh(store.configure(Cluster.of(done.project)))

@@ -102,7 +102,7 @@ class OffsiteSetup:
             message = "--offsite: the store has backups, and only the running database shows whether they are its own"
             raise Refused(message, hint="see why it does not answer: haop status; then repeat this command")
 
-        self.test(Owner(project=cluster.project, identifier=identifier, is_over_hosts=bool(cluster.project.spec.hosts)))
+        self.test(Owner(project=cluster.project, identifier=identifier))
         if self.tested:
             space = commands.estimate_space(cluster)
             self.tested = replace(self.tested, space=space, database_bytes=space.database_bytes if space else None)

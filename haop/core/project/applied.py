@@ -37,6 +37,8 @@ type Files = Mapping[str, bytes]  # by their relative paths
 TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"
 PACKED = "configuration.json"  # the name of all files together, among the secrets of a service
+# Begins the packed names over hosts. An earlier release then refuses them, where it would restore onto those hosts.
+OF_HOSTS = "hosts/"
 _AUTHORITY_KEY = PRIVATE_KEY.named("ca").in_project
 # Needed by no service, but by `haop join` and `haop restore machine`.
 _KEPT_FOR_JOIN = (
@@ -136,7 +138,8 @@ def secret_for(project: Project, service: str) -> bytes | None:
     sidecar = StoresConfiguration.among(project.spec.sidecars).get(service)
     if not (sidecar and sidecar.include_configuration and (files := read_staged(project))):
         return None
-    return encode({name: content for name, content in files.items() if is_portable(Path(name))})
+    prefix = OF_HOSTS if project.spec.hosts else ""
+    return encode({prefix + name: content for name, content in files.items() if is_portable(Path(name))})
 
 
 def is_portable(path: PurePath) -> bool:

@@ -259,6 +259,8 @@ class _Steps:
 
     def _compare_configuration(self, reader: SandboxStore, found: StoredProject) -> None:
         project = self._project
+        if project.spec.hosts and found.of_hosts:  # The timer has no `.env` to compare it with.
+            return
         if not Offsite.among(project.spec.sidecars)[Offsite.name].include_configuration or project.spec.hosts:
             self.report.lacks += (f"{CONFIG}, {ENV} and the certificates, which the store does not get",)
             return

@@ -1,5 +1,6 @@
-"""The project for a store without a configuration, as of haop 0.4.0 or of a cluster over several hosts."""
+"""The project for a store without a configuration, as of haop 0.4.0, or with that of a cluster over several hosts."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -9,8 +10,12 @@ from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
 from haop.core.operations import init, sizing
 from haop.core.operations.apply import save_edits
-from haop.core.project import CONFIG, ENV, Edit, env_file, rendering, toml_text
+from haop.core.operations.other_machine import parse_spec
+from haop.core.project import CONFIG, ENV, Edit, applied, env_file, rendering, toml_text
+from haop.core.project.names import ID_KEY
+from haop.core.state.records.configuration import CERTIFICATE, PRIVATE_KEY
 from haop.errors import BadConfiguration, Refused
+from haop.model.config import reading
 from haop.model.settings import SUPERUSER
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.restore.machine.stored import StoredProject
@@ -30,7 +35,27 @@ def project_files(stored: StoredProject, root: Path, postgres: int | None) -> di
     runtime = "local" if stored.access.is_loopback else init.choose_runtime().runtime
     spec = init.specification(root, init.InitOptions(name=name(stored), postgres=major), runtime)
     spec = replace(spec, sidecars={}, require_tls=False)  # the application may not have used TLS
-    return rendering.project_files(spec, sizing.measure(spec, root))
+    files = rendering.project_files(spec, sizing.measure(spec, root))
+    return carried_from_hosts(files, stored.of_hosts) if stored.of_hosts else files
+
+
+def carried_from_hosts(new: Mapping[str, str], of_hosts: applied.Files) -> dict[str, str]:
+    """Return a new project's files with the databases, roles, settings, passwords and CA of a cluster over hosts.
+
+    Nothing that names its hosts or its nodes is carried over.
+    """
+    config, env = of_hosts[CONFIG].decode(), of_hosts[ENV].decode()
+    theirs, document = reading.parse(reading.normalise_text(config)), reading.parse(new[CONFIG])
+    document |= {table: theirs[table] for table in ("database", "databases", "roles") if table in theirs}
+    document["postgres"]["parameters"] = theirs.get("postgres", {}).get("parameters", {})
+    text = toml_text.with_document(new[CONFIG], document)
+    if (image := theirs.get("compose", {}).get("image")) and "compose" in document:
+        text = toml_text.with_key(text, "compose", "image", image)
+    text = toml_text.with_key(text, "cluster", "environment", parse_spec(config).environment)
+    keys = [key for key in env_file.raw_values(env) if key != ID_KEY]
+    authority = (CERTIFICATE.named("ca").in_project, PRIVATE_KEY.named("ca").in_project)
+    carried = {name: of_hosts[name].decode() for name in authority} if {*authority} <= of_hosts.keys() else {}
+    return {**new, **carried, CONFIG: text, ENV: env_file.with_values_of(new[ENV], env, keys)}
 
 
 def fitted_to_data(cluster: Cluster, recovery: Recovery) -> Cluster:

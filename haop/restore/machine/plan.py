@@ -12,6 +12,7 @@ from pathlib import Path
 from haop.backup import default_folder, defaults
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive
+from haop.backup.records import STORED_FILE
 from haop.backup.repository import local_time
 from haop.core.operations import init, other_machine
 from haop.core.operations.other_machine import parse_spec
@@ -62,7 +63,10 @@ class Plan:
         yield f"restore {self.stored.target} into {self.root}, with its backups in {self.repository}"
         if repository_folder.has_backups(self.repository):
             yield f"the data come from the backups in {self.repository}, and only the configuration from the store"
-        if not self.stored.files:
+        if self.stored.of_hosts:
+            yield "this becomes a cluster on one machine, with the hosts' databases, roles, passwords, settings and CA"
+            yield f"their whole {CONFIG} is kept as {STORED_FILE.named(CONFIG).in_project}"
+        elif not self.stored.files:
             yield "this becomes a new cluster, with new passwords for haop's roles and the database's owner"
         if (self.root / CONFIG).exists():
             yield f"the store's {CONFIG} replaces the folder's, which is kept in {DOT_HAOP}"
@@ -84,7 +88,9 @@ class Plan:
 def summary(stored: StoredProject) -> Iterator[str]:
     """Yield what the store has."""
     content, spec = stored.lineage.repository, stored.spec
-    if not spec:
+    if stored.of_hosts:
+        yield f"found backups of PostgreSQL {content.postgres or '?'}, with the configuration of a cluster over hosts"
+    elif not spec:
         yield f"found backups of PostgreSQL {content.postgres or '?'}, without a configuration"
     else:
         kind = f"which protects {spec.container}" if spec.container else f"a cluster of {len(spec.nodes)} nodes"

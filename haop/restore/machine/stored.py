@@ -1,7 +1,7 @@
 """Reads what an offsite store has of a lost project: its lines of backups, and its configuration."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import PurePosixPath
 
@@ -31,6 +31,8 @@ class StoredProject:
     is_chosen: bool  # in answer to a question, which is not to be asked again
     target: str  # in words
     files: applied.Files = field(repr=False)  # none if the line has no configuration for its backups
+    # In place of `files`, those of a cluster over several hosts. They name its hosts, so a restore must not run them.
+    of_hosts: applied.Files = field(default_factory=dict, repr=False)
 
     def text(self, name: str) -> str:
         """Return the content of a stored file; "" if the store lacks it."""
@@ -79,7 +81,10 @@ def read(
         versions = (_with_provisional_version(files, lineage) for files in versions)
         files = next(each for each in versions if not _is_of_other_version(each, lineage))
     is_chosen = not source.lineage and len(candidates) > 1
-    return StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
+    found_project = StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
+    if found_project.spec and found_project.spec.hosts:
+        return replace(found_project, files={}, of_hosts=files)
+    return found_project
 
 
 def _contents(lineage: Lineage) -> str:
@@ -110,6 +115,7 @@ def _unpack(text: str) -> applied.Files:
         files = applied.decode(text.encode()) if text.strip() else {}
         if not files:
             return {}
+        files = {name.removeprefix(applied.OF_HOSTS): content for name, content in files.items()}
         parse_spec(files[CONFIG].decode())
         files[ENV].decode()
     except (SpecError, ValueError, KeyError) as error:

@@ -6,6 +6,7 @@ import pytest
 
 from haop.backup import commands
 from haop.backup.choice import Target
+from haop.backup.files.status import StatusStore
 from haop.core.cluster import Cluster
 from haop.core.project import load, toml_text
 from haop.model.service import State
@@ -47,6 +48,9 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             assert new.runtime.state("offsite").state is State.RUNNING
             write(new, 11, 20)
             newest = take_backup(new)
+            for command, names in (("keep", [newest]), ("unkeep", [])):
+                assert haop("-C", "new", "backup", command, newest).code == 0
+                assert [*StatusStore.of(new.project).read().kept] == names
             await_archived(new)
             assert restored_rows(new, Target()) == {*range(1, 21)}
             before_drop = time_between_commits().isoformat()
@@ -63,7 +67,12 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
         done = haop("-C", "empty", "restore", "machine", str(kept), "--to-time", before_drop, "--yes")
         print(done.out, done.err)
         with cleaned_up(folder / "empty") as restored:
-            assert (done.code, "without a configuration" in done.out) == (0, True)
+            assert (done.code, "of a cluster over hosts" in done.out) == (0, True)
+            assert not restored.project.spec.hosts
+            assert restored.secrets.values["DATABASE_PASSWORD"] == new.secrets.values["DATABASE_PASSWORD"]
+            for path in (".haop/tls/ca.crt", ".haop/tls/ca.key"):
+                assert (restored.project.root / path).read_text() == (new.project.root / path).read_text()
+            assert "[[hosts]]" in (restored.project.root / ".haop/haop.toml.from-store").read_text()
             assert rows(restored) == {*range(1, 21)}
             assert restored.project.spec.sidecars["backup"].keep_monthly == 3
 

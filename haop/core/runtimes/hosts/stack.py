@@ -19,6 +19,7 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config import hba
 from haop.model.config.hosts import VOTER, WATCHDOG, HostSpec, watchdog_hint
+from haop.model.config.sidecar_roles import StoresConfiguration
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Kind, Service
@@ -208,6 +209,7 @@ class HostStack:
         """Write the files of a service into its own volume. Returns whether they have changed."""
         shared, secrets = self._files_of(service)
         with self._naming_missing_folder(service):
+            self._provide_configuration(service)
             if self._has_digest(service.name, secrets[_DIGEST]):
                 return False
         # Docker finds no file at all in a container whose folder is missing.
@@ -234,6 +236,17 @@ class HostStack:
     def _no_folder(self, folder: str) -> HaopError:
         hint = Hint("mount its disk, create it, or name another folder in haop.toml; then: haop up", "up")
         return HaopError(f"there is no folder {folder} on {self.host.name}", hint=hint)
+
+    def _provide_configuration(self, service: Service) -> None:
+        """Give the applied configuration to a service that stores it. It reads that anew, and needs no restart."""
+        if not (sidecar := StoresConfiguration.among(self._project.spec.sidecars).get(service.name)):
+            return
+        present = self.containers.files.read(service.name, FILES / applied.PACKED)
+        wanted = applied.secret_for(self._project, service.name)
+        if present and not sidecar.include_configuration:
+            wanted = applied.encode({})
+        if wanted and wanted != present and self.containers.files.modified(service.name, FILES):
+            self.containers.files.put(service.name, FILES, packed({applied.PACKED: wanted}, _owner(service.user)))
 
     def _provide_package(self, service: str) -> None:
         """Write the archive of haop's code into a service's volume, unless it is current.
