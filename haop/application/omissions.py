@@ -19,6 +19,7 @@ class Omission(StrEnum):
     DATABASE_DATA = "the database's data"
     AMONG_DATA = "PostgreSQL's data directory has it"
     SYSTEM_PATH = "a system path"
+    AMONG_SYSTEM = "among the system's files, where the other machine may not write"
     USER_HOME = "a user's home"
     HAOP_FILES = "haop's own"
     BACKUPS = "haop's backups"
@@ -27,4 +28,7 @@ class Omission(StrEnum):
 
 
 # The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME, Omission.AMONG_DATA}
+WITH_FILES = {
+    *(Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE),
+    *(Omission.USER_HOME, Omission.AMONG_DATA, Omission.AMONG_SYSTEM),
+}

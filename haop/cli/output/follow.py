@@ -87,9 +87,6 @@ def _readiness_lines(found: Readiness) -> Iterator[str]:
             yield "the database accepts the application's password"
         else:
             yield "not checked: the application's password, which is in none of its variables and secrets"
-    if found.uncopied:
-        yield f"warning: haop cannot copy these mounts: {one_line(', '.join(found.uncopied))}"
-        yield "  hint: if their files are needed, use a named volume or a folder; else add them to exclude in [follow]"
     if not found.are_images_compared:
         yield "not checked: whether the source runs the same images, because it has not reported them"
     if not found.copies_files:

@@ -2,12 +2,13 @@
 
 import os
 import socket
+import tarfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from docker import APIClient
 from requests import Response
-from urllib3.exceptions import ProtocolError, ReadTimeoutError
+from urllib3.exceptions import HTTPError, ProtocolError, ReadTimeoutError
 
 from haop.clients.docker import engine
 from haop.errors import HaopError
@@ -25,6 +26,20 @@ def send(answer: Response, content: Iterable[bytes]) -> None:
         for chunk in content:
             connection.sendall(chunk)
         connection.shutdown(socket.SHUT_WR)
+
+
+def has_only_folders(client: APIClient, container: str, folder: str) -> bool:
+    """Return whether Docker shows that a container's folder has no file. It reads only up to the first one."""
+    address = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
+    with (
+        suppress(OSError, HTTPError, tarfile.TarError),
+        client.get(address, params={"path": folder}, stream=True, timeout=client.timeout) as answer,
+    ):
+        answer.raise_for_status()
+        answer.raw.decode_content = True
+        with tarfile.open(fileobj=answer.raw, mode="r|") as archive:
+            return all(member.isdir() for member in archive)
+    return False
 
 
 def of_program(

@@ -14,11 +14,13 @@ from haop.application import disk_space
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs
 
-# No devices, sockets or extended attributes, which hold capabilities. Times count to the nanosecond, because an
-# application may rewrite a file within a second. Without its ACL, a file's mask would become the rights of its group.
+# No devices or sockets, and only the extended attributes of users: the others hold capabilities. Times count to the
+# nanosecond, because an application may rewrite a file within a second. Without its ACL, a file's mask would become the
+# rights of its group.
 _ATTRIBUTES = (
     *("--links", "--perms", "--times", "--owner", "--group", "--numeric-ids", "--chmod=Fug-s"),
     *("--omit-dir-times", "--modify-window=-1", "--sparse", "--acls"),
+    *("--xattrs", "--filter=+x user.*", "--filter=-x *"),
 )
 _LISTING = ("--dry-run", "-ii", "--out-format=|%i|%l|%M|%n|")
 _ESCAPE = re.compile(rb"\\#([0-7]{3})")

@@ -10,9 +10,10 @@ from haop.application import data_mounts, images, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE, DataMount
-from haop.application.declared import ComposeLocation, DeclaredMount
+from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
 from haop.application.images import ServiceImage
 from haop.application.mount_limits import MountLimits
+from haop.application.omissions import Omission
 from haop.application.users import service_users
 from haop.backup.config import archives
 from haop.clients.docker.daemon import Docker
@@ -62,7 +63,9 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
     containers = [
         each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != override.service
     ]
-    mounts, omitted = data_mounts.classify_mounts(stack, site, limits(project.root, project.spec, adoption), containers)
+    own_limits = limits(project.root, project.spec, adoption)
+    mounts, omitted = data_mounts.classify_mounts(stack, site, own_limits, containers)
+    omitted |= among_system(stack, site, own_limits)
     found = Survey(project=stack.project, places=mounts, omitted=omitted, exclude=_exclude(project))
     if only_mounts:
         return found
@@ -83,6 +86,20 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
         users=users,
         images=tuple(used),
     )
+
+
+def among_system(stack: DeclaredProject, site: ComposeLocation, closed: MountLimits) -> dict[str, str]:
+    """Return the omission of each mount that is closed as a system path, but has files of the application.
+
+    A snapshot saves such a path. The sync must not: no list names every file in /etc that decides what runs as root.
+    """
+    for_snapshots = replace(closed, is_for_snapshots=True)
+    locations = {mount.name: site.real(mount.source) for mount in stack.mounts if mount.source}
+    return {
+        name: Omission.AMONG_SYSTEM
+        for name, location in locations.items()
+        if closed.why_not(location) == Omission.SYSTEM_PATH and not for_snapshots.why_not(location)
+    }
 
 
 def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimits:

@@ -295,8 +295,6 @@ def _differing_files(project: Project, term: int) -> Iterator[str]:
         yield from promotion_warnings(status)
     if status and status.set_aside:
         yield containers.set_aside_warning(project)
-    if mounts := coverage.unsyncable_mounts(project):
-        yield f"haop cannot copy these mounts, so their files are not here: {', '.join(mounts)}"
 
 
 def describe_missing(project: Project, paired: Pairing, *, can_wait: bool) -> Iterator[str]:

@@ -14,6 +14,7 @@ from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.images import ServiceImage
+from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.application.relocation import with_paths_in
 from haop.application.sizes import Size
@@ -225,7 +226,8 @@ def test_a_volume_that_is_neither_copied_nor_excluded_is_a_finding(source, tmp_p
 
 def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source, tmp_path, monkeypatch):
     images = [ServiceImage(service="web", name=name, is_built=False, theirs=None) for name in ("old", f"{PROJECT}-new")]
-    found = replace(source[1], places=[each for each in source[1].places if each.mount.name == "fixed"], images=images)
+    places = [each for each in source[1].places if each.mount.name == "fixed"]
+    found = replace(source[1], places=places, omitted={}, images=images)
     record = planned(source, tmp_path, exclude=("fixed",)).record
     project, own = Mock(records=tmp_path), Mock(stage=Stage.FOLLOWER, peer="first")
     SYNCED_MOUNTS.write(tmp_path, record)
@@ -284,4 +286,32 @@ def test_a_new_volume_raises_an_alert_and_an_anonymous_one_is_named(source, tmp_
 
     (found,) = coverage.new_volume_findings(Mock(records=tmp_path), Mock(term=0))
     assert (found.message.rpartition(": ")[2], alert_of(found).name) == ("new", "HaopFilesNotCopied")
-    assert coverage.unsyncable_mounts(Mock(records=tmp_path)) == ["../token", "/6 of web", "/anonymous of web"]
+    assert coverage.unsyncable_mounts(Mock(records=tmp_path)) == ["../token", "/6 of web", "~"]
+
+
+def test_an_applications_path_among_the_systems_is_told_from_those_of_the_system(tmp_path):
+    mounts = ["/etc/shop:/1", "~/.config/shop:/2", "/etc/localtime:/3", "~/.ssh:/4", "/srv/shop:/5"]
+    lines = written(tmp_path / "shop", json.dumps({"services": {"web": {"image": "web", "volumes": mounts}}}))
+    found = survey.among_system(declared.read(lines.project, "db"), ComposeLocation.of(lines.project), limits_of(lines))
+    assert found == dict.fromkeys(["/etc/shop", "~/.config/shop"], Omission.AMONG_SYSTEM)
+
+
+@pytest.mark.parametrize("stage", [Stage.SOURCE, Stage.FOLLOWER])
+def test_files_that_no_sync_can_copy_are_a_warning_and_stop_a_planned_promotion(source, tmp_path, monkeypatch, stage):
+    image = Image(name="web", id="", fingerprint="", published=())
+    report = ServicesReport(term=0, services=(RunningService(name="web", image=image, uncopied={"/data": ""}),))
+    (running_services.write_own if stage is Stage.SOURCE else running_services.store_source)(tmp_path, report)
+    found = replace(source[1], places=(), omitted={**source[1].omitted, "/etc/shop": Omission.AMONG_SYSTEM})
+    SYNCED_MOUNTS.write(tmp_path, record := planned(source, tmp_path).record)
+    monkeypatch.setattr(coverage.synced_mounts, "read_if_enabled", Mock(return_value=record))
+    monkeypatch.setattr(coverage, "override_of", Mock(return_value=source[0]))
+    monkeypatch.setattr(survey, "examine", examine := Mock(return_value=found))
+    project, own = Mock(records=tmp_path), Mock(stage=stage, peer="first", term=0)
+    names = ("../token", "/data of web", "/etc/shop", "~")
+
+    (finding,) = coverage.findings(project, own)
+    assert (finding.code, finding.message.rpartition(": ")[2]) == ("files-not-copied", ", ".join(names))
+    with pytest.raises(Refused, match="cannot copy"):
+        list(promotion_plan.describe_missing(project, own, can_wait=True))
+    examine.return_value = replace(found, exclude=names)
+    assert [*promotion_plan.describe_missing(project, own, can_wait=True)] == []

@@ -78,6 +78,17 @@ def test_owners_and_modes_are_kept_but_no_privileges(pair):
     assert "security.capability" not in os.listxattr(pair.follower / "run")
 
 
+def test_extended_attributes_of_users_are_copied_also_if_nothing_else_changes(pair):
+    write(pair.source, {"data/uploads/a": "x"})
+    theirs, own = pair.source / "data/uploads/a", pair.follower / "data/uploads/a"
+    os.setxattr(theirs, "trusted.overlay.opaque", b"y")
+    for value in (b"short", b"long" * 50, b"more" * 50):  # rsync abbreviates long values
+        os.setxattr(theirs, "user.origin", value)
+        assert pair.complete().edited == ()
+        assert {name: os.getxattr(own, name) for name in os.listxattr(own)} == {"user.origin": value}
+    assert pair.kept() == []
+
+
 def test_the_operators_compose_folder_gets_the_mode_that_protects_its_files(pair):
     write(pair.source, {".env": "secret"})
     os.chown(pair.source, 33, 33)

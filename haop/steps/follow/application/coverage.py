@@ -1,12 +1,13 @@
 """Findings about mounts and images that the follower lacks, although the user has not excluded them."""
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from haop.application.declared import ComposeLocation
 from haop.application.mount_names import is_excluded, unused_entries
-from haop.application.omissions import Omission
+from haop.application.omissions import WITH_FILES, Omission
 from haop.application.override_record import override_of
 from haop.application.synced_mounts import SyncedMounts
 from haop.clients.docker.daemon import Docker
@@ -39,7 +40,12 @@ def findings(project: Project, paired: Pairing) -> Iterator[Finding]:
         message = "[follow] has files = true, but no mounts are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
     elif paired.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:
-        yield from mount_findings(found, record, (*found.exclude, *peer_exclude(project)), command)
+        exclude, report = (
+            (*found.exclude, *peer_exclude(project)),
+            running_services.read_own(project.records, paired.term),
+        )
+        yield from mount_findings(found, record, exclude, command)
+        yield from _unsyncable_findings(_unsyncable(found, record, report, exclude))
     elif paired.stage is Stage.FOLLOWER:
         yield from follower_findings(project, paired)
 
@@ -59,6 +65,9 @@ def follower_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
         yield from (each for each in mount_findings(found, record, exclude, command) if each.code == NOT_COPIED)
+        yield from _unsyncable_findings(
+            _unsyncable(found, record, running_services.read_source(project.records), exclude)
+        )
         if missing := _missing_images(project, found):
             message = (
                 f"this follower lacks images, which a promotion must pull or build: {', '.join(missing)}; "
@@ -111,15 +120,39 @@ def unsyncable_mounts(project: Project) -> list[str]:
     with tolerated("the application's mounts were not examined", HaopError, OSError):
         if (record := synced_mounts.read_if_enabled(project)) and (found := survey.examine(project, only_mounts=True)):
             report, exclude = running_services.read_source(project.records), (*found.exclude, *peer_exclude(project))
-            names = {name for name, why in found.omitted.items() if why in {Omission.ANONYMOUS, Omission.SINGLE_FILE}}
-            names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
-                *record.declined
-            }
-            names |= {
-                f"{at} of {service}" for service, at, source in (report.uncopied() if report else ()) if not source
-            }
-            return sorted(name for name in names if not is_excluded(name, exclude))
+            return _unsyncable(found, record, report, exclude)
     return []
+
+
+def _unsyncable(
+    found: Survey, record: SyncedMounts, report: ServicesReport | None, exclude: Sequence[str]
+) -> list[str]:
+    """Return the mounts with files that no sync can copy. The source reports the anonymous volumes that have any."""
+    reasons = WITH_FILES - {Omission.UNDECLARED, Omission.ANONYMOUS}
+    names = {name for name, why in found.omitted.items() if why in reasons}
+    # A follower takes a single file that it lacks for a folder.
+    declined = (
+        each for each in found.places if each.mount.name in record.declined and not record.includes(each.location)
+    )
+    names |= {
+        each.mount.name for each in declined if each.location.startswith("/") and not os.path.lexists(each.location)
+    }
+    names |= {f"{at} of {service}" for service, at, source in (report.uncopied() if report else ()) if not source}
+    return sorted(name for name in names if not is_excluded(name, exclude))
+
+
+def _unsyncable_findings(names: Sequence[str]) -> Iterator[Finding]:
+    if names:
+        yield Finding(
+            code=NOT_COPIED,
+            severity=Severity.WARNING,
+            message=f"the application has files that the follower cannot copy: {', '.join(names)}",
+            hint=Hint(
+                "move them into a named volume or the Compose folder; or, if you copy them yourself or do not need "
+                "them, add them to exclude under [follow], then: haop up",
+                "up",
+            ),
+        )
 
 
 def mount_findings(found: Survey, record: SyncedMounts, exclude: Sequence[str], command: str) -> Iterator[Finding]:

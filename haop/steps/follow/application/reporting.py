@@ -13,7 +13,7 @@ from haop.application.mount_names import is_anonymous
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.application.synced_mounts import SyncedMounts
-from haop.clients.docker import other_project
+from haop.clients.docker import other_project, streams
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
@@ -28,6 +28,8 @@ from haop.steps.peer import channel
 from haop.steps.peer.settings import link_of
 
 _ANSWER_SECONDS = 20.0
+_LOOK_SECONDS = 30  # between two looks into an anonymous volume
+_LOOKS: dict[str, tuple[float, bool]] = {}  # by volume: the time of the last look, and whether it had a file
 
 
 def update_report(project: Project, paired: Pairing, docker: Docker) -> ServicesReport | None:
@@ -84,7 +86,7 @@ def observe(
     found = [_idle_service(docker, site, service, name) for service, name in names.items() if service not in containers]
     for name, container in sorted(containers.items(), key=lambda pair: (pair[1]["Created"], pair[0])):
         if service := _service_of_container(docker, site, container, known.get(name)):
-            uncopied = dict(_unsynced_mounts(container, synced)) if synced and service.has_run else {}
+            uncopied = dict(_unsynced_mounts(docker, container, synced)) if synced and service.has_run else {}
             added = dict(_added_mounts(container, synced)) if synced and service.has_run else {}
             found.append(replace(service, uncopied=uncopied, added=added))
     return tuple(sorted(filter(None, found), key=lambda each: each.has_run))
@@ -119,9 +121,22 @@ def _added_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iterato
             yield mount["Destination"], added
 
 
-def _unsynced_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iterator[tuple[str, str]]:
+def _unsynced_mounts(docker: Docker, container: Mapping[str, Any], synced: SyncedMounts) -> Iterator[tuple[str, str]]:
     for mount in container["Mounts"]:
         location = mount.get("Name") or mount["Source"]
         is_synced = synced.includes(location) or location in synced.added
-        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not is_synced:
-            yield mount["Destination"], "" if is_anonymous(location) else location
+        if mount["Type"] not in {"bind", "volume"} or not mount["RW"] or is_synced:
+            continue
+        if not is_anonymous(location):
+            yield mount["Destination"], location
+        elif _has_files(docker, container["Id"], mount):
+            yield mount["Destination"], ""  # Many images declare a volume that stays empty.
+
+
+def _has_files(docker: Docker, container: str, mount: Mapping[str, Any]) -> bool:
+    """Return whether a container's volume may have a file. Docker is asked only once in a while."""
+    look = _LOOKS.get(mount["Name"])
+    if not look or time.monotonic() - look[0] > _LOOK_SECONDS:
+        is_empty = streams.has_only_folders(docker.client, container, mount["Destination"])
+        look = _LOOKS[mount["Name"]] = time.monotonic(), not is_empty
+    return look[1]
