@@ -70,6 +70,14 @@ def test_a_command_runs_in_the_main_folder_and_after_a_take_over(shop, haop, com
     assert "is a copy" not in haop("-C", str(copy), command).err
 
 
+def test_the_former_folder_is_refused_after_a_take_over_until_it_takes_over_again(shop, haop):
+    copy = copy_of(shop)
+    assert haop("-C", str(copy), "join", "--take-over").code == 0
+    assert_refused(shop, copy, PROBE)
+    assert haop("-C", "shop", "join", "--take-over").code == 0
+    assert_refused(copy, shop, PROBE)
+
+
 def test_the_own_folder_may_be_renamed_moved_or_reached_by_a_link(shop, folder, haop):
     copy, renamed = copy_of(shop), shop.rename(folder / "renamed")
     edit(renamed / ".env", "^", "# edited\n")

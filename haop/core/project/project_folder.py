@@ -19,6 +19,7 @@ from haop.core.state.records.runtimes import NODE_FOLDERS, PROCESS_FOLDER
 from haop.errors import BadConfiguration
 from haop.model.config.sidecar_roles import ReceivesWal
 from haop.system import pids
+from haop.system.tolerance import tolerated
 
 
 def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
@@ -51,8 +52,16 @@ def claim(project: Project) -> None:
 
 def take_over(project: Project) -> None:
     """Make `project.root` the cluster's project folder in place of any other, and write an audit event."""
-    private_folder.settle(project.root)  # the record in the former folder's `.haop` stays
+    private_folder.settle(project.root)  # so that this folder has a `.haop` of its own
+    former = None
+    # No state directory tells the former folder. Over hosts it may be another operator's, and stays a main folder.
+    if project.records == project.dot_haop and not project.spec.hosts:
+        with suppress(Damaged):
+            former = find(project)
     write(project, project.root)
+    if former and former != project.root:
+        with tolerated(f"{former} still counts as a main folder", OSError):
+            PROJECT_FOLDER.write(former / DOT_HAOP, PROJECT_FOLDER.read(project.dot_haop))
     audit.record(project, "join", f"the cluster's main folder is {project.root}")
 
 
