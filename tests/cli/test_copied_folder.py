@@ -23,7 +23,7 @@ REFUSED = (
     "move --back", "rebuild db2", "rejoin db2",
     "undo 0/1", "restore rows a --where b",
     "restore table orders --latest", "restore file a", "restore cluster --latest",
-    "restore machine --production",
+    "restore machine --production", "restore deployment",
     "salvage remove x", "up", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
 )  # fmt: skip
 ACTING = (

@@ -30,6 +30,7 @@ from haop.cli.output import (
     changes,
     check,
     cluster,
+    deployments,
     doctor,
     drill_history,
     drill_results,
@@ -188,6 +189,14 @@ def _backups() -> Documents:
     change = replace(sample_changes.DROP, columns=Columns(dropped=("price",)))
     listing = Listing(changes=iter([change]), unread=[Unread(since=NOW, until=NOW, reason="a gap")], unknown_names=())
     yield "backup changes", changes.listed(Query(since=NOW), listing, "shop", "haop")
+    version = Mock(folder=str(ROOT), service_versions=["web"], images={"web": SimpleNamespace(name="web:1", id="a")})
+    deployment = Mock(
+        step=Mock(before=version, after=version, services=["web"]),
+        timing=Mock(started_at=NOW.timestamp()),
+        moments=[Mock(at=NOW.timestamp(), reason="the start of web")],
+        has_changed_schema=True,
+    )
+    yield "backup deployments", deployments.result([deployment])
 
 
 def _upgrade() -> Documents:
@@ -270,9 +279,10 @@ def _others() -> Documents:
     remarks = [Remark(verdict, "a remark", "a hint", Check.ROOM) for verdict in Verdict]
     ended = RestoreOutcome(kind=Kind.COPY, restored=["the latest state"], remarks=remarks)
     checks = Mock(kind=Kind.CLUSTER, remarks=remarks)
-    for command in ("undo", "restore rows", "restore table", "restore file", "restore cluster", "restore machine"):
+    of_parts = ("undo", "restore rows", "restore table", "restore file", "restore deployment")
+    for command in (*of_parts, "restore cluster", "restore machine"):
         yield f"{command} --dry-run", outcome.plan(checks, ["restore the latest state"])
-    for command in ("undo", "restore rows", "restore table", "restore file"):
+    for command in of_parts:
         yield command, outcome.result(ended)
     for command in ("copy", "restore cluster", "restore machine"):
         yield command, outcome.result(ended, status=cluster.started(CLUSTER, SEEN))

@@ -442,6 +442,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "backup/store/findings.py",
         "backup/store/hooks.py",
         "restore/drill/feature.py",
+        "restore/deployment/feature.py",
     )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "addons/pooler"))
     raised = finding_codes("core/engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)

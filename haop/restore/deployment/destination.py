@@ -141,7 +141,7 @@ def _within(
     deployed_at = deployment.timing.started_at if deployment else step.created_at
     if not (sources := sources_of(step.earlier, until, deployed_at, own)):
         first = step.earlier[0].ended
-        hint = Hint(f"its first snapshot ended at {shown_time(first)}: {overview.command(math.ceil(first))}", "restore")
+        hint = f"its first snapshot ended at {shown_time(first)}: " + overview.command(math.ceil(first))
         raise Refused(f"no snapshot has the application of {title}", hint=hint)
     manifest = history.manifest(sources.data)
     # The owner may have stopped a service for its update, before the last snapshot.

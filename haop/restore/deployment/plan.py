@@ -212,8 +212,9 @@ def agreed(planned: Plan, name: str, operator: Operator) -> Plan:
     operator.announce("plan:")
     operator.tell(planned.lines())
     if operator.assumes_yes and planned.discards and not planned.request.target:
-        keep = f"; to keep every row: {_KEEP_DATA} --yes" if planned.can_keep_data else ""
-        hint = Hint(f"to lose that: {overview.command(planned.destination.at)} --yes{keep}", "restore")
+        hint = "to lose that: " + overview.command(planned.destination.at) + " --yes"
+        if planned.can_keep_data:
+            hint += "; to keep every row: " + _KEEP_DATA + " --yes"
         raise Refused("--yes discards later work only together with a target", hint=hint)
     is_asked = operator.can_answer and not operator.assumes_yes
     if (
@@ -252,7 +253,7 @@ def _check_schema(planned: Plan, checks: Preflight) -> None:
     """Refuse to keep rows whose tables the earlier version does not know."""
     loss = planned.loss
     if loss.has_altered:
-        hint = Hint("to take the database back too, leave that option out", "restore")
+        hint = "to take the database back too, leave that option out"
         raise Refused("--keep-data: a table's definition has changed since the deployment", hint=hint)
     if loss.has_migrated or loss.unread:
         checks.note("tables, indexes or records of migrations may have been added since, and stay")

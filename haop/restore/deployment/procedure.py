@@ -184,7 +184,7 @@ class Return:
         if plan.database and not (plan.discards or plan.request.target):
             at = plan.destination.at
             if not commits.loss_since(self._cluster, at, self._operator, has_migration=True).is_none:
-                hint = Hint(f"to lose them: {overview.command(at)} --yes", "restore")
+                hint = "to lose them: " + overview.command(at) + " --yes"
                 raise Refused("the application has made commits meanwhile; it runs as before", hint=hint)
 
     def begin_swap(self, databases: Collection[str]) -> None:
@@ -208,7 +208,9 @@ class Return:
                 )
             for top in installed.lost:
                 name = files.named(begun.manifest, top)
-                hint = "to get them: haop restore file PATH --replace, with a time before the deployment"
+                hint = Hint(
+                    "to get them: haop restore file PATH --replace, with a time before the deployment", "restore"
+                )
                 checks.missing(f"the earlier files of {name} were deleted before they were in place", hint)
             if begun.link:
                 files.turn_link(*begun.link)
@@ -262,8 +264,8 @@ class Return:
         ):
             self._task.take_snapshot([ClusterBackups(self._cluster)], report)
         if not begun.keeps_data:
-            hint = f'to get some back: haop restore rows TABLE --where "CONDITION" --to-name {begun.point}'
-            checks.note("the later rows stay in the backups", hint)
+            rows = Hint(f'haop restore rows TABLE --where "CONDITION" --to-name {begun.point}', "restore")
+            checks.note("the later rows stay in the backups", "to get some back: " + rows)
         checks.note(f"the state before this command is the restore point {begun.point}", self.way_back)
         return checks.outcome([begun.summary])
 

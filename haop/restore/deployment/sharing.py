@@ -11,7 +11,6 @@ from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster, sessions
 from haop.errors import Refused
-from haop.model.hint import Hint
 from haop.restore.deployment.files import FileReturn
 
 _COMPOSE = "com.docker.compose"
@@ -21,10 +20,9 @@ _CLIENTS = "SELECT DISTINCT host(client_addr) FROM pg_stat_activity WHERE backen
 def require_own_database(cluster: Cluster, stack: Stack) -> None:
     """Refuse if a container that the return would not stop uses the database."""
     if names := sorted({*_other_clients(cluster, stack)}):
-        hint = Hint(
+        hint = (
             f"to keep every row: --keep-data; if their rows and password may go back too: docker stop "
-            f"{' '.join(names)}; then repeat the command",
-            "restore",
+            f"{' '.join(names)}; then repeat the command"
         )
         raise Refused(f"the database is also used by {', '.join(names)}, whose rows would go back too", hint=hint)
 

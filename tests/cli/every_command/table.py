@@ -64,6 +64,8 @@ LOOKING = (
     # It recovers a temporary copy if settings were edited after the last commit. That job needs a lock and a login.
     Row("restore cluster --latest --dry-run", may_write=("*/backup/restore.lock", "*/backup/secrets/passfile")),
     Row("restore file uploads --dry-run", ("no snapshot",), code=2),
+    Row("restore deployment --dry-run", code=2),
+    Row("backup deployments", code=2),
     Row("restore machine --production --dry-run", ("is production already",)),
     Row("undo 0/1 --dry-run", code=2),
     Row("restore rows nothing --where id=1 --dry-run", code=2),

@@ -166,6 +166,7 @@ def test_deletion_of_the_data_removes_what_the_next_cluster_would_take_for_its_o
         "open.json", "replaced.json", "served.json", "service.json", "trends.json", "upgrade-minor.json",
         "upgrade.json", "container.json", "file-backup.json", "file-backup-status.json", "offsite-drill.json",
         "losses/discarded.json", "offsite-drill-downloads.json",
+        "container-starts.json", "deployment-begun.json", "deployment-returns.json",
     }  # fmt: skip
     assert deleted(Deleted.WITH_ALL_DATA) == {
         "guard/behind.json", "guard/last", "guard/state.json", "guard/timeline", "restoring",

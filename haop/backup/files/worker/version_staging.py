@@ -31,7 +31,7 @@ from haop.backup.files.worker import additions
 from haop.backup.files.worker.merging import copy_attributes, is_folder, move
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import as_listed
-from haop.backup.files.worker.restore import MountRestore
+from haop.backup.files.worker.restore import XATTRS, MountRestore
 from haop.backup.files.worker.version_comparison import Candidate, Comparison, Role, database_files
 from haop.core.state.record import converted
 from haop.errors import HaopError
@@ -132,7 +132,7 @@ def _download(
         wanted = {path.removeprefix(top) for path, candidate in own.items() if candidate.snapshot == snapshot}
         target, patterns = Path(top, STAGING, snapshot), Path(WORK, "patterns")
         patterns.write_text(additions.patterns(sorted(wanted)) or "/", encoding="utf-8")
-        options = ("--sparse", "--exclude-xattr=security.*", "--exclude-xattr=trusted.*", f"--include-file={patterns}")
+        options = ("--sparse", *XATTRS, f"--include-file={patterns}")
         restic = repositories.holding(snapshot)
         restic.run("restore", f"{snapshot}:{top}", f"--target={target}", *options, fills=target.parent)
         for folder, folders, files in os.walk(target):
