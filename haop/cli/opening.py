@@ -242,7 +242,8 @@ def _require_allowed(ctx: typer.Context, project: Project, changing: str | None,
     command, policy = changing or str(ctx.info_name), _policy(ctx)
     ctx.meta[_PROJECT] = project
     if "ignores unfinished work" not in policy.traits:
-        unfinished.require_allowed(project, command, changing=bool(changing))
+        subcommand = [_command(ctx)] if " " in _command(ctx) else []
+        unfinished.require_allowed(project, command, *subcommand, changing=bool(changing))
     if project.spec.follows and "follower" not in policy.also_on:
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
         unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun

@@ -33,7 +33,16 @@ class Unfinished:
 
 
 def find(project: Project) -> Iterator[Unfinished]:
-    """Yield each unfinished operation of the cluster, and each damaged record of one."""
+    """Yield each unfinished operation of the cluster, and each damaged record of one.
+
+    An interrupted command that includes `haop up` stands for its parts, which `haop up` alone would end.
+    """
+    works = [*_recorded(project)]
+    has_parts = any(work.includes_up and work.finding.code == "interrupted" for work in works)
+    return (work for work in works if not (has_parts and isinstance(work.finding.hint, OnlyUp)))
+
+
+def _recorded(project: Project) -> Iterator[Unfinished]:
     sources: list[Callable[[Project], Iterator[Unfinished]]] = [_unfinished_move]
     sources += [module.unfinished for module in feature_modules("unfinished")]
     for source in (*sources, _unfinished_post_restore, _unfinished_intent):
@@ -44,14 +53,16 @@ def find(project: Project) -> Iterator[Unfinished]:
             yield Unfinished(finding, {"down"})
 
 
-def require_allowed(project: Project, command: str, *, changing: bool = False) -> None:
+def require_allowed(project: Project, *names: str, changing: bool = False) -> None:
     """Refuse a command that must not run until an interrupted or running operation, such as `haop move`, is complete.
+
+    `names` are those of one command, such as "restore" and "restore deployment".
 
     Raises:
         Refused: names the command that completes the work, or the process that is still at it.
     """
     for work in find(project):
-        if not work.allows(command, changing=changing):
+        if not any(work.allows(name, changing=changing) for name in names):
             locks.require_not_running(project, *work.own_commands)
             raise Refused(work.finding.message, hint=work.finding.hint)
 

@@ -176,7 +176,7 @@ def _chosen(deployment: Deployment, operator: Operator) -> Moment:
     operator.announce(f"haop cannot tell where {deployment.title} began to write:")
     for number, moment in enumerate(moments, start=1):
         operator.tell([f"{number}. {shown_time(moment.at)}, {moment.reason}", f"   {overview.command(moment.at)}"])
-    hint = Hint("run the command of the right moment; to see the changes: haop backup changes", "restore")
+    hint = "run the command of the right moment; to see the changes: haop backup changes"
     if operator.assumes_yes or not operator.can_answer:
         raise Refused("the moment before the deployment is in doubt", hint=hint)
     numbers = {str(number): moment for number, moment in enumerate(moments, start=1)}

@@ -11,4 +11,6 @@ from haop.restore.deployment.records import BEGUN_RETURN
 def unfinished(project: Project) -> Iterator[Unfinished]:
     if BEGUN_RETURN.exists(project) and not locks.command_record(project):
         message = "interrupted: haop restore deployment, which may have stopped the application"
-        yield Unfinished(interrupted_finding(message, Hint("repeat it: haop restore deployment", "restore")))
+        finding = interrupted_finding(message, Hint("repeat it: haop restore deployment", "restore"))
+        # A protected container may have half of its data swapped. A cluster must still be able to fail over.
+        yield Unfinished(finding, {"restore deployment", "up"} if project.spec.container else (), includes_up=True)
