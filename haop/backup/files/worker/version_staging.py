@@ -64,6 +64,8 @@ def stage(repositories: Repositories, job: StageVersion) -> Differences:
                 if candidate.role is Role.DATA and is_there and not job.replaces_changed:
                     continue
             elif _owner_and_mode(Path(path)) == _owner_and_mode(staged):
+                if candidate.role is not Role.DATA:  # Or a repeated command would take the file for changed code.
+                    os.utime(path, ns=(staged.lstat().st_mtime_ns,) * 2, follow_symlinks=False)
                 continue
             journal.files[path] = str(staged)
         new_code = [path for path in comparison.new_code if is_in(path, top)]
