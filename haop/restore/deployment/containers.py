@@ -88,7 +88,7 @@ def stage(repository: FileRepository, manifest: Manifest, operator: Operator) ->
 def replace(manifest: Manifest, progress: Progress) -> None:
     """Give the earlier images their names, and their services the earlier containers. It is safe to repeat."""
     docker = Docker()
-    with closing(docker.client), progress.step("create the earlier containers"):
+    with closing(docker.client), progress.step("create the containers"):
         of_databases = {manifest.images[service].name for service in manifest.images.keys() & {*manifest.databases}}
         for image in (manifest.images[service] for service in manifest.service_versions):
             is_movable = (
@@ -146,7 +146,8 @@ def threats(manifest: Manifest, bad_images: Mapping[str, str], later_folder: str
     for service in (name for name in manifest.service_versions if manifest.images[name].name in bad_images.values()):
         image, keys = manifest.images[service], declared.get(service, {})
         if "build" in keys:
-            yield Remark(Verdict.NOTE, f"a checkout and a build of the later code would bring it back to {service}")
+            message = f"a checkout and a build of the later code would bring it back to {service}"
+            yield Remark(Verdict.NOTE, message, "to prevent that, revert the change where you deploy from")
             continue
         policy = (
             f", and with pull_policy: {keys['pull_policy']} each start" if keys.get("pull_policy") == "always" else ""

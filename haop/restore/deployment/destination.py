@@ -152,16 +152,18 @@ def _within(
 def _exactly(
     own: Sequence[Snapshot], target: Target, at: float, title: str, history: History, *, is_way_back: bool
 ) -> Destination:
-    """Return the state of a restore point. A return takes its second snapshot while the application is stopped."""
+    """Return the state of a restore point.
+
+    A return moves its point behind its snapshot. It has left the files that were written in between, so those stay.
+    """
     last = own[-1]
+    until = max(last.began, at)
     running = {service for snapshot in own for service in history.manifest(snapshot).running}
     return Destination(
         title=title,
         target=target,
         at=at,
-        sources=Sources(
-            data=last, code=last, folder=last, until=last.began, checkout_since=last.began, checkout_until=2**53
-        ),
+        sources=Sources(data=last, code=last, folder=last, until=until, checkout_since=until, checkout_until=2**53),
         manifest=replace(history.manifest(last), running=tuple(sorted(running))),
         deployment=None,
         is_way_back=is_way_back,

@@ -92,7 +92,7 @@ class FileReturn:
                 loaded={service: f"/dumps/{volume}" for service, volume in volumes.items()},
             )
             dumps = {volume: f"/dumps/{volume}" for volume in volumes.values()}
-            with progress.step("download the earlier files") as report:
+            with progress.step("download the files") as report:
                 return self.repository.run(job, Differences, report, read_only=dumps, writable=self.tops)
 
 

@@ -142,7 +142,7 @@ class Plan:
             yield f"  these keys of .env change: {', '.join(keys)}"
         yield from dict.fromkeys(f"  {line}" for path in differing.databases for line in dump_ages(manifest, path))
         if self.database:
-            yield "  uploads that were added since stay"
+            yield "  uploads that are younger than their snapshot stay as they are now, also if they were converted"
 
     def _of_procedure(self) -> Iterator[str]:
         yield "take a restore point with a snapshot first; the application stops only for the swap"

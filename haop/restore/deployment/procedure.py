@@ -121,7 +121,10 @@ class Return:
 
     @property
     def way_back(self) -> str:
-        return Hint(f"to return to the later state: haop restore deployment --to-name {self.begun.point}", "restore")
+        return Hint(
+            f"to return to the state before this command: haop restore deployment --to-name {self.begun.point}",
+            "restore",
+        )
 
     @property
     def interrupted(self) -> str:
@@ -145,7 +148,7 @@ class Return:
     def turn(self) -> Iterator[None]:
         """Keep the guard from taking a snapshot of an application that is half swapped."""
         with ExitStack() as held:
-            with self._operator.step("let no snapshot begin") as report:
+            with self._operator.step("wait for any running snapshot") as report:
                 held.enter_context(in_turn(self._task, report))
             yield
 
@@ -259,14 +262,14 @@ class Return:
         # Without this snapshot, a deployment that follows at once would seem to have replaced the later version.
         with (
             tolerated("the earlier version has no new snapshot yet"),
-            operator.step("back up the application's files") as report,
+            operator.step("the return is complete; take a new snapshot") as report,
             in_turn(self._task, report),
         ):
             self._task.take_snapshot([ClusterBackups(self._cluster)], report)
         if not begun.keeps_data:
             rows = Hint(f'haop restore rows TABLE --where "CONDITION" --to-name {begun.point}', "restore")
             checks.note("the later rows stay in the backups", "to get some back: " + rows)
-        checks.note(f"the state before this command is the restore point {begun.point}", self.way_back)
+        checks.note(f"the restore point {begun.point} has what this command has replaced", self.way_back)
         return checks.outcome([begun.summary])
 
     def cancel(self) -> None:
@@ -336,7 +339,7 @@ def _stage_files(plan: Plan, checks: Preflight, operator: Operator) -> None:
     if staged.changed and not plan.replaces_changed:
         checks.note(f"changed since, and left as they are: {listed(plan.destination.manifest, staged.changed)}")
     if keys := files.changed_keys(plan.files, plan.present):
-        checks.note(f"these keys of .env have their earlier values: {', '.join(keys)}")
+        checks.note(f"these keys of .env have changed: {', '.join(keys)}")
 
 
 def _stage_sequences(cluster: Cluster, database: whole.Plan, checks: Preflight, operator: Operator) -> list[str]:

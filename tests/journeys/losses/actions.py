@@ -22,11 +22,11 @@ _SNAPSHOTS = "/haop-files/"  # restic's part of the store; the other names are e
 _BASE_BACKUP_BYTES = 500_000
 _STEPS_OF_RETURN = (
     "save the present state",
-    "download the earlier files",
+    "download the files",
     "stop app",
     "data are kept until",
     "put the files into place",
-    "create the earlier containers",
+    "create the containers",
     "start the application",
 )
 _SIGNAL_RECEIVER = (

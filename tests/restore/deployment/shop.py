@@ -6,6 +6,7 @@ import shlex
 import subprocess
 from contextlib import contextmanager
 from functools import cache
+from subprocess import PIPE, STDOUT
 
 from haop.system.waiting import wait_until
 from tests import support
@@ -125,19 +126,22 @@ class Shop:
     def take_back(self, *options, code=0):
         return self.stack.haop("restore", "deployment", *options, code=code)
 
-    def kill_after(self, step, *options):
-        """Run the command, and kill it when it has printed this."""
-        argv = (*HAOP, "restore", "deployment", *options)
-        with subprocess.Popen(
-            argv, cwd=self.stack.folder, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
-        ) as haop:
+    @contextmanager
+    def returning_after(self, step, *options):
+        """Run the command, and yield its process when it has printed this."""
+        argv, pipes = (*HAOP, "restore", "deployment", *options), {"stdout": PIPE, "stderr": STDOUT}
+        with subprocess.Popen(argv, cwd=self.stack.folder, stdin=subprocess.DEVNULL, text=True, **pipes) as haop:
             printed = []
-            for line in haop.stderr:
+            for line in haop.stdout:
                 printed.append(line)
                 if step in line and not line.startswith("  "):
-                    haop.kill()
+                    yield haop
                     return
         raise AssertionError("".join(printed))
+
+    def kill_after(self, step, *options):
+        with self.returning_after(step, *options) as haop:
+            haop.kill()
 
 
 def printed_options(text):

@@ -61,7 +61,7 @@ def test_update_that_has_migrated_is_taken_back_and_can_come_again(step):
             assert "nothing was changed" in shop.take_back(*options, "--yes")
         assert (shop.state(), len(stack.haop("backup", "deployments", "--json")["deployments"])) == (earlier, 1)
 
-        shop.take_back(*printed_options(printed.partition("to return to the later state")[2]), "--yes")
+        shop.take_back(*printed_options(printed.partition("to return to the state before")[2]), "--yes")
 
         assert shop.state() == later
         assert shop.uploads().items() >= later_uploads.items()
@@ -94,6 +94,21 @@ def test_migration_of_compose_run_is_found_and_a_killed_return_is_cancelled_or_c
         assert "bad-version-back" in shop.stack.problems(3)
         shop.stack.haop("acknowledge")
         assert "bad-version-back" not in shop.stack.problems(None)
+
+
+def test_upload_that_was_overwritten_during_a_return_survives_the_way_back():
+    with running() as shop:
+        shop.deploy(2, MIGRATION)
+        upload = shop.stack.volume(f"{shop.stack.name}_media") / "1"
+        shop.order()
+        options = printed_options(shop.take_back("--yes", code=2))
+        with shop.returning_after("save the present state", *options, "--yes") as haop:
+            upload.write_text("edited")
+            printed = haop.communicate()[0]
+
+        shop.take_back(*printed_options(printed.partition("to return to the state before")[2]), "--yes")
+
+        assert upload.read_text() == "edited"
 
 
 def test_rows_stay_if_asked_and_a_doubt_or_another_stack_is_refused():
