@@ -216,6 +216,8 @@ def _container(details: Keys, *, is_made_by_compose: bool) -> Keys:
     named = (mount for mount in host.get("Mounts") or () if not _ANONYMOUS.fullmatch(mount["Source"]))
     host["Mounts"] = sorted(named, key=lambda mount: mount["Target"])  # Compose lists them in any order.
     config = {**details["Config"], "Env": {each.partition("=")[0]: each for each in details["Config"]["Env"]}}
+    if needed := config["Labels"].get(f"{_COMPOSE}.depends_on"):  # Compose writes these in a random order.
+        config["Labels"] = {**config["Labels"], f"{_COMPOSE}.depends_on": sorted(needed.split(","))}
     if host["NetworkMode"].startswith("container:"):
         # Compose's hash includes the other container's ID, so the next `docker compose up` replaces this one.
         own = (_HASH, f"{_COMPOSE}.replace")
