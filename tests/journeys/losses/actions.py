@@ -224,7 +224,9 @@ def remove_objects(owner: Owner, choose: Callable[[dict[str, int]], list[str]]) 
     """Remove objects, as a lifecycle rule or a colleague might. haop may take until its next backup to notice."""
     owner.store.remove({*choose(owner.store.objects())})
     owner.ledger.lose_store()
+    owner.store.line.slow_bytes_per_second *= 10  # The command waits until all backups are uploaded again.
     back_up(owner)
+    owner.store.line.slow_bytes_per_second //= 10
 
 
 def slow_down_store(owner: Owner) -> None:

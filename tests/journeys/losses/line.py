@@ -15,6 +15,7 @@ class Line:
 
     def __init__(self, address: str, store_port: int) -> None:
         self.is_slow = self.is_down = False
+        self.slow_bytes_per_second = _SLOW_BYTES_PER_SECOND
         self.uploaded_bytes = 0
         self._store_port = store_port
         self._listener = socket.create_server((address, 0))
@@ -58,7 +59,7 @@ class Line:
             while chunk := source.recv(_CHUNK_BYTES):
                 if is_upload:
                     self.uploaded_bytes += len(chunk)
-                    time.sleep(self.is_slow * len(chunk) / _SLOW_BYTES_PER_SECOND)
+                    time.sleep(self.is_slow * len(chunk) / self.slow_bytes_per_second)
                 target.sendall(chunk)
         _shut_down(source, target)
 
