@@ -158,10 +158,18 @@ class OffsiteSetup:
 
     def await_copy(self, root: Path) -> None:
         """Wait for the first copy of a project that runs with the store, and take the first snapshot of its files."""
-        if self.result:
-            self._await_backup(root)
-        if self.result or self.files.is_turned_on:
-            self.files.take_first_snapshot(root)
+        try:
+            if self.result:
+                self._await_backup(root)
+            if self.result or self.files.is_turned_on:
+                self.files.take_first_snapshot(root)
+        except HaopError:
+            # The store stays on, and a repeated command would not know that the file is new.
+            if self.result and self.has_new_recovery_file:
+                Terminal().remark(f"the store is set up; keep this file elsewhere: {self.result.recovery_file}")
+                if self.asks:
+                    _hand_over(self.result.recovery_file)
+            raise
 
     def _await_backup(self, root: Path) -> None:
         assert self.result
