@@ -213,6 +213,28 @@ TABLES = {
             "memory": ("RSS of the guard's processes: before; after", "{:.0f} MiB; {:.0f} MiB"),
         },
     ),
+    "idle_files": Table(
+        "in an hour",
+        {
+            "release_few": "10 files, 0.6.0",
+            "checkout_few": "10 files",
+            "release_many": "100,000 files, 0.6.0",
+            "checkout_many": "100,000 files",
+            "busy": "a new file each minute",
+        },
+        {
+            "requests": ("requests to the store", "{:.0f}"),
+            "of_files": ("of those, for the files", "{:.0f}"),
+            "seconds": ("processor time", "{:.0f} s"),
+            "jobs": ("of that, in temporary containers", "{:.1f} s"),
+            "containers": ("temporary containers", "{:.0f}"),
+        },
+    ),
+    "deployment": Table(
+        "",
+        {"protect": "protected", "adopt": "adopted"},
+        {"down": ("the application is down", "{:.1f} s"), "whole": ("the whole command", "{:.0f} s")},
+    ),
     "changes": Table(
         "",
         {"0.2": "0.2 GB of WAL", "2": "2 GB"},
