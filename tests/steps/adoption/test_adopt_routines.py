@@ -109,7 +109,8 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
         stack.sql("ALTER ROLE shop PASSWORD 'second'")
         stack.edit("PASSWORD: secret", "PASSWORD: second")
         stack.compose("up", "--detach", "--wait")
-        succeed(haop, "restore", "cluster", "--to-name", "before", "--yes")
+        done = haop("restore", "cluster", "--to-name", "before", "--yes")
+        assert (done.code, "unknown: app was created again" in done.out) == (3, True), done  # It has no snapshots.
         assert (stack.sql(ROWS), "password-held" in findings(haop)) == ("1000", True)
 
         succeed(haop, "adopt", "--undo", "--yes")  # by the record that haop has written again
