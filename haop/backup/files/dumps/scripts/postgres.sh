@@ -30,7 +30,8 @@ $existing
 }
 
 case $1 in
-    ready) [ -n "$(query 'SHOW listen_addresses')" ] ;;
+    # The image's temporary server has no address, and is never the container's first process.
+    ready) addresses=$(query 'SHOW listen_addresses') && { [ -n "$addresses" ] || grep -qx postgres /proc/1/comm; } ;;
     prepare) prepare ;;
     dump) pg_dumpall --no-password --lock-wait-timeout=60s < /dev/null && cat > /dev/null ;;
     load) load ;;
