@@ -47,11 +47,16 @@ def copy_attributes(source: Path, target: Path) -> None:
     shutil.copystat(source, target)
 
 
+def enter(folder: Path) -> None:
+    """Make a folder the working one. The running application must not lead root's write into another mount."""
+    os.chdir(folder)
+    if Path.cwd() != folder:
+        raise HaopError(f"the folder {folder.name} has become a symbolic link")
+
+
 def move(source: Path, target: Path) -> None:
     """Move a path to a name that is free."""
-    os.chdir(target.parent)
-    if Path.cwd() != target.parent:  # the running application must not lead root's write into another mount
-        raise HaopError(f"the folder {target.parent.name} has become a symbolic link")
+    enter(target.parent)
     try:
         source.rename(target.name)
     except OSError as error:

@@ -11,6 +11,7 @@ import stat
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
+from itertools import groupby
 from pathlib import Path
 
 from haop.application.mount_limits import is_in
@@ -28,7 +29,7 @@ from haop.backup.files.protocol import (
     StageVersion,
 )
 from haop.backup.files.worker import additions
-from haop.backup.files.worker.merging import copy_attributes, is_folder, move
+from haop.backup.files.worker.merging import copy_attributes, enter, is_folder, move
 from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import as_listed
 from haop.backup.files.worker.restore import XATTRS, MountRestore
@@ -94,10 +95,7 @@ def install(job: InstallVersion) -> Installed:
             _make_folder(path)
             os.lchown(path, user, group)
             path.chmod(mode)
-        for path in (Path(path) for path in due if path not in newer):
-            _make_folder(path.parent)
-            _delete(path)
-            move(Path(journal.files[str(path)]), path)
+        _replace_files({path: journal.files[path] for path in due if path not in newer})
         _replace_databases(journal.databases, Path(top, STAGING))
         _flush([top])
         Path(top, _JOURNAL).rename(Path(top, _DONE))
@@ -165,6 +163,19 @@ def _download_databases(repositories: Repositories, job: StageVersion, top: str)
         download = MountRestore(repositories, restore, placement, f"database-{number}")
         if download.download((), RestoredFiles()):
             yield from ((path, str(download.staged("files", path))) for path in paths[database])
+
+
+def _replace_files(files: Mapping[str, str]) -> None:
+    """The application is down meanwhile, so each folder is checked once, and most files take one system call."""
+    for folder, paths in groupby(sorted(files, key=os.path.dirname), os.path.dirname):
+        _make_folder(Path(folder))
+        enter(Path(folder))
+        for path in paths:
+            try:
+                os.replace(files[path], os.path.basename(path))  # noqa: PTH105, PTH119 - pathlib doubles the time
+            except OSError:  # A folder has its name, or it lies in another file system.
+                _delete(Path(path))
+                move(Path(files[path]), Path(path))
 
 
 def _replace_databases(databases: Mapping[str, str], staging: Path) -> None:
