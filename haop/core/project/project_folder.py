@@ -55,7 +55,7 @@ def take_over(project: Project) -> None:
     private_folder.settle(project.root)  # so that this folder has a `.haop` of its own
     former = None
     # No state directory tells the former folder. Over hosts it may be another operator's, and stays a main folder.
-    if project.records == project.dot_haop and not project.spec.hosts:
+    if _record_folders(project) == [project.dot_haop] and not project.spec.hosts:
         with suppress(Damaged):
             former = find(project)
     write(project, project.root)
