@@ -1,6 +1,7 @@
 """The order of the tests, and pytest's option `--resume`. Tests are chosen with pytest's own `-m`."""
 
 import os
+from itertools import chain, groupby
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from tests.tiers import durations, leftovers
 from tests.tiers.journal import Journal
 
 _RUNTIMES = ("local", "compose", "hosts", None)
+_PROCESSES = 3
 
 
 def pytest_addoption(parser):
@@ -52,6 +54,11 @@ def pytest_collection_modifyitems(items):
         return not _runs_patroni(item), -seconds.get(module, 0), module, _RUNTIMES.index(_runtime(item))
 
     items.sort(key=place)
+    # A process with a single long case reserves the next group at once, which would then wait. So that one is short.
+    groups = [[*cases] for _, cases in groupby(items, lambda item: item.get_closest_marker("xdist_group").args)]
+    if len(groups) > _PROCESSES:
+        groups.insert(_PROCESSES, groups.pop())
+        items[:] = chain.from_iterable(groups)
 
 
 @pytest.hookimpl(trylast=True)
