@@ -215,6 +215,7 @@ def _container(details: Keys, *, is_made_by_compose: bool) -> Keys:
     # A restored container names its anonymous volumes there. `Mounts` below shows that they are the same.
     named = (mount for mount in host.get("Mounts") or () if not _ANONYMOUS.fullmatch(mount["Source"]))
     host["Mounts"] = sorted(named, key=lambda mount: mount["Target"])  # Compose lists them in any order.
+    host["Binds"] = sorted(host["Binds"] or ())
     config = {**details["Config"], "Env": {each.partition("=")[0]: each for each in details["Config"]["Env"]}}
     if needed := config["Labels"].get(f"{_COMPOSE}.depends_on"):  # Compose writes these in a random order.
         config["Labels"] = {**config["Labels"], f"{_COMPOSE}.depends_on": sorted(needed.split(","))}
