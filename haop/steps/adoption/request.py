@@ -6,6 +6,8 @@ from pathlib import Path
 from shlex import quote
 
 from haop.application.adoption_record import AdoptionRecord
+from haop.backup import post_restore
+from haop.backup.config import archives
 from haop.core.cluster import Cluster
 from haop.core.operations.status import Assessment
 from haop.core.project import load, location
@@ -82,8 +84,11 @@ def run(
         assessment = execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
     before_summary()
+    if archives((project := load(root)).spec.sidecars):  # Until the first backup, no mistake could be undone.
+        with folder_in_hints(haop):
+            post_restore.take_first_backup(Cluster.of(project), operator)
     operator.remark("")
-    for line in summary.lines(load(root).spec, assessment, haop):
+    for line in summary.lines(project.spec, assessment, haop):
         operator.remark(line)
     return assessment
 

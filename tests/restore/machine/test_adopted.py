@@ -47,6 +47,8 @@ def test_checkout_with_an_older_configuration_gets_the_stored_one_and_can_undo(l
         assert application_sees(new) == ["1001", "7MB"]
         assert "5MB" in (new.project / ".haop/haop.toml.from-folder").read_text()
         assert (new.project / ".haop/tls/ca.key").read_text() == next(lost.saved.glob("*/.haop/tls/ca.key")).read_text()
+        assert "haop restore machine --production" in new.haop("adopt", "--undo", "--yes", code=2)
+        new.haop("restore", "machine", "--production", "--yes")
         new.haop("adopt", "--undo", "--yes")
         assert application_sees(new)[0] == "1002"
 
