@@ -6,7 +6,7 @@ from contextlib import closing
 
 from haop.backup.recovery import Recovery
 from haop.clients.postgres.connection import query
-from haop.clients.postgres.roles import GROUP
+from haop.clients.postgres.roles import GROUP, password_matches
 from haop.core.cluster import Cluster, sessions
 from haop.core.project import ENV
 from haop.errors import HaopError
@@ -88,6 +88,12 @@ class Review:
                 for name, role in today.roles.items()
                 if name in target.roles and target.roles[name].verifier != role.verifier
             }
+            # Each recovery sets the password of haop's superuser again, with another salt.
+            admin, password = secrets.admin_user, secrets.admin_password
+            if admin in changed and all(
+                password_matches(access.roles[admin].verifier, admin, password) for access in (target, today)
+            ):
+                del changed[admin]
             yield from self._of_changed_passwords(target, {name: changed[name] for name in changed.keys() - own})
         elif not self._recovery.choice.open_ended:  # else the target has the last passwords
             yield from self._of_lost_passwords(target, own)

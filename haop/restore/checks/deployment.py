@@ -96,7 +96,7 @@ def _of_next_image(image: Image, version: Version, at: float) -> Remark:
         f"the next docker compose up gives {version.service} another image, {_pinned(image)}; {_REPEATS}; "
         f"the earlier image is {_pinned(version.image)}",
         f"if you have migrated with it, and that was the mistake, give {version.service} the earlier or a corrected "
-        "image before the next docker compose up or run",
+        f"image before the next docker compose up or run; once it is deployed, {_WAY_BACK}",
     )
 
 
@@ -141,7 +141,7 @@ def _of_unknown_version(deployment: str, deployed: Sequence[Version]) -> Remark:
         Verdict.UNKNOWN,
         f"{deployment}, and no snapshot tells whether that was a new version; the images are {_images(deployed)}",
         "if it was, and its migration was the mistake, deploy the earlier or a corrected image before it starts again; "
-        "otherwise run its migrations again",
+        "otherwise run its migrations again; with snapshots, haop restore deployment takes all of it back",
     )
 
 

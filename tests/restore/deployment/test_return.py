@@ -96,6 +96,34 @@ def test_migration_of_compose_run_is_found_and_a_killed_return_is_cancelled_or_c
         assert "bad-version-back" not in shop.stack.problems(None)
 
 
+def test_update_under_a_moving_tag_is_taken_back_after_a_failover():
+    with running("adopt") as shop:
+        stack, tag = shop.stack, shop.service["image"]
+        del shop.service["build"]
+        shop.check_out(1)
+        shop.up("--force-recreate", "web")
+        stack.haop("restore-point", "without-build")
+        earlier, earlier_uploads = shop.state(), shop.uploads()
+        shop.check_out(2, MIGRATION)
+        stack.docker("build", "--tag", tag, str(shop.folder))  # That moves the tag, as a pull does.
+        shop.up()
+        stack.docker("rmi", earlier["image"])
+        shop.order()
+        stack.haop("drill", "failover", "--allow-production", "--yes")
+        last_id = shop.order()
+        later = shop.state()
+
+        printed = shop.take_back(*printed_options(shop.take_back("--yes", code=2)), "--yes")
+        shop.up()
+
+        assert (shop.state(), shop.uploads().items() >= earlier_uploads.items()) == (earlier, True)
+        assert f"would bring the later {tag}" in printed
+        assert shop.order() > last_id
+
+        printed = shop.take_back(*printed_options(printed.partition("to return to the state before")[2]), "--yes")
+        assert (shop.state(), "was changed after the target" in printed) == (later, False)
+
+
 def test_upload_that_was_overwritten_during_a_return_survives_the_way_back():
     with running() as shop:
         shop.deploy(2, MIGRATION)
