@@ -96,6 +96,16 @@ def test_migration_of_compose_run_is_found_and_a_killed_return_is_cancelled_or_c
         assert "bad-version-back" not in shop.stack.problems(None)
 
 
+def test_update_after_which_nobody_has_written_needs_no_target():
+    with running() as shop:
+        earlier = shop.state(), shop.uploads()
+        shop.deploy(2, MIGRATION)
+
+        shop.take_back("--yes")
+
+        assert (shop.state(), shop.uploads()) == earlier
+
+
 def test_update_under_a_moving_tag_is_taken_back_after_a_failover():
     with running("adopt") as shop:
         stack, tag = shop.stack, shop.service["image"]
