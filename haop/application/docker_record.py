@@ -4,7 +4,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from haop.application.mount_names import is_anonymous
@@ -38,6 +38,16 @@ class DockerRecord:
     def of_service(self, service: str) -> Details | None:
         """Return the newest container of a service."""
         return next((details for details in reversed(self.containers) if service_of(details) == service), None)
+
+    def with_restart_policies(self, policies: Mapping[str, str]) -> DockerRecord:
+        """Return the record with these policies, as a Compose file writes them, by the containers' IDs."""
+
+        def changed(details: Details) -> Details:
+            name, _, retries = policies[details["Id"]].partition(":")
+            policy = {"Name": name, "MaximumRetryCount": int(retries or 0)}
+            return {**details, "HostConfig": {**details["HostConfig"], "RestartPolicy": policy}}
+
+        return replace(self, containers=tuple(changed(c) if c["Id"] in policies else c for c in self.containers))
 
     def with_removed(self, earlier: DockerRecord, services: Sequence[str]) -> DockerRecord:
         """Add what an earlier record has of services without a container, as after `docker compose down`."""

@@ -212,6 +212,7 @@ class Archive(ReceivesWal, HasStandbys, WorksInGuard):
                 retries=2,
             ),
             has_cluster_folder=True,
+            has_queue=True,
             on_host_network=not context.manages_nodes,  # in the user's network it would hinder `docker compose down`
             capabilities=_CAPABILITIES,
             reaps=True,
@@ -361,6 +362,7 @@ class Offsite(StoresConfiguration, WorksInGuard):
                 for name, text in {**secrets, store_program.FILE: store_program.text()}.items()
             },
             volume=Volume(target=archive.repository, source=archive.repository),
+            on_default_network=not context.manages_nodes,  # By default Docker has room for only 31 networks.
             capabilities=_OFFSITE_CAPABILITIES,
             reaps=True,
             stop_signal="SIGTERM",

@@ -127,11 +127,11 @@ def check_new(base: Path, name: str, project: Path, *, may_have_backups: bool = 
     if unexpected := [entry for entry in entries if not may_precede_identifier(entry)]:
         hint = f"the backups need a folder of their own, such as {folder / project.name}"
         raise Refused(f"--backup: {folder} has other files, such as {unexpected[0]}", hint=hint)
-    _require_creatable(folder)
+    require_creatable(folder)
     return folder
 
 
-def _require_creatable(folder: Path) -> None:
+def require_creatable(folder: Path) -> None:
     """Refuse a folder that does not exist and that this user cannot create.
 
     An adoption creates the folder only after its questions and its plan.

@@ -11,11 +11,13 @@ import typer
 from haop.cli.options import become_owner, folder
 from haop.cli.policy import Policy
 from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
+from haop.model.hint import Hint
 
 if TYPE_CHECKING:
     from haop.core.cluster import Cluster
     from haop.core.operations.desired_configuration import DesiredConfiguration
     from haop.core.project import Project
+    from haop.machine.file_stack import FileStack
 
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
@@ -89,6 +91,23 @@ def open_cluster(
     return cluster
 
 
+def open_file_stack(ctx: typer.Context) -> FileStack | None:
+    """Return the stack around the working folder if it has only snapshots. Root switches to the machine's owner."""
+    from haop.core.state import directory
+
+    if not os.path.isdir(records := directory.MACHINE):  # noqa: PTH112 - it never raises
+        return None
+    from haop.machine.location import member_around
+
+    if not (member := member_around(folder(ctx))):
+        return None
+    from haop.machine import home
+    from haop.machine.file_stack import FileStack
+
+    become_owner(records)
+    return FileStack(home.require(), member)
+
+
 def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> Project:
     """Return the project that contains the working folder.
 
@@ -121,6 +140,11 @@ def enter_project(ctx: typer.Context) -> Path:
     from haop.core.operations import lost_state_directory
     from haop.core.project import private_folder
 
+    if stack := open_file_stack(ctx):
+        raise Refused(
+            f"{stack.member.name} has only snapshots, so haop {_command(ctx)} does not work for it",
+            hint=Hint("these do: haop status, haop backup, haop restore file, haop restore deployment", "restore"),
+        )
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
     private_folder.separate_copy(root)

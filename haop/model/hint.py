@@ -119,6 +119,11 @@ def with_folder(hint: str, haop: str) -> str:
     return hint if text == hint else Hint(text, includes=[hint])
 
 
+def in_folder(hint: str, folder: str) -> str:
+    """Return the hint for an operator who is not in the stack's folder."""
+    return f"in {shlex.quote(folder)}: " + hint
+
+
 def commands_of(hint: str | None) -> frozenset[Command]:
     """Return the haop commands that a hint asks for; none for a plain string."""
     return hint.commands if isinstance(hint, Hint) else frozenset()

@@ -72,6 +72,8 @@ class Service:
     supervises: bool = False
     is_internal: bool = False  # haop adds and removes it by itself: it is never an orphan
     volume: Volume | None = None
+    on_default_network: bool = False  # on Compose: in Docker's default network, so that the stack needs none
+    has_queue: bool = False  # on Compose: it gets the lock of the machine's queue
     has_cluster_folder: bool = False  # on Compose: a sidecar gets the volume that the nodes share
     # To their mount points; read-only. Over hosts they are paths of its host, on Compose folders among the records.
     folders: Mapping[str, str] = field(default_factory=dict)

@@ -186,6 +186,7 @@ ALERTS = (
         needs_all_nodes=True,
         is_notice=True,
     ),
+    Alert("HaopStackJoined", "info", 0, "A new stack has joined the machine's backups", is_notice=True),
     Alert("HaopDrillOverdue", "info", 0, "A drill is overdue"),
 )
 BY_NAME = {alert.name: alert for alert in ALERTS}

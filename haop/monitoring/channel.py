@@ -1,7 +1,7 @@
 """The running notifier as commands see it: `haop notify test` and `haop drill alert` send through it."""
 
 import platform
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
@@ -96,11 +96,17 @@ def send_test(cluster: Cluster) -> Mapping[str, bool]:
 
 def send_test_directly(cluster: Cluster) -> Mapping[str, bool]:
     """Send from this process. That tests the addresses, not the way of an alert."""
+    urls = delivery.addresses(cluster.secrets.values)
+    return send_test_to(urls, cluster.project.spec.name, Observation(machine=platform.node()))
+
+
+def send_test_to(urls: Sequence[str], sender: str, seen: Observation) -> Mapping[str, bool]:
+    """Send a test to these addresses, and return whether each recipient has accepted it."""
     event = Event(
         at=SYSTEM_CLOCK.now(), actor=actor(), action=messages.TEST_ACTION, outcome="done", detail=_test_detail()
     )
-    message = messages.of_event(cluster.project.spec.name, event, Observation(machine=platform.node()))
-    return {each.name: each.send(message) for each in delivery.recipients(delivery.addresses(cluster.secrets.values))}
+    message = messages.of_event(sender, event, seen)
+    return {recipient.name: recipient.send(message) for recipient in delivery.recipients(urls)}
 
 
 def _test_detail() -> str:

@@ -297,6 +297,8 @@ def resolved(
 
 def writes_of(seen: Observation) -> Writes:
     """Return whether, and where, the application can write according to an observation."""
+    if not seen.has_database:
+        return Writes("")
     by_code = {finding.code: finding for finding in seen.findings}
     verdicts = {
         "two-primaries": "go to more than one node: stop the application",
@@ -385,5 +387,6 @@ def _body(cluster: str, seen: Observation, node: str | None, at: datetime, lines
     `at` is the time of the problem: the message may arrive much later.
     """
     machine = node if node in seen.hosts.values() else seen.hosts.get(node or seen.primary or "", seen.machine)
-    head = f"Cluster {cluster} on {machine}, {at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    subject = f"Cluster {cluster} on {machine}" if seen.has_database else f"Machine {machine}"
+    head = f"{subject}, {at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
     return "\n".join([head, *(f"{name}: {shortened(one_line(text), _LINE)}" for name, text in lines.items() if text)])

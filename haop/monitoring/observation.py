@@ -24,6 +24,7 @@ class Observation:
     complete: bool = False  # every check ran against the present primary, so a missing finding means a recovery
     application: str | None = None  # over several hosts: the name of an adopted application
     application_hosts: Sequence[str] = ()  # on which it ran at their last reports
+    has_database: bool = True  # False: the findings are those of a machine's stacks.
     # The tracker adds these.
     unverified: tuple[Finding, ...] = ()  # earlier findings whose check has not run again
     failover_loss: str | None = None  # what a failover may have lost, until its incident is over

@@ -4,7 +4,7 @@ import logging
 import math
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
@@ -27,7 +27,7 @@ from haop.backup.files.replacement import Surroundings
 from haop.backup.files.restore import Place
 from haop.backup.repository import Repository
 from haop.core.project import Project, locks
-from haop.core.project.audit import audited
+from haop.core.project.audit import AuditOutcome, audited
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.text import counted
@@ -51,7 +51,8 @@ class BackedUpStack:
     today: Selection | None  # the mounts of the newest snapshot
     repository: FileRepository
     earlier: Sequence[tuple[FileRepository, float]]  # Each has the time of its end; 0 if that is unknown.
-    project: Project  # It has the lock, the audit trail, and the record of a replacement.
+    records: Path  # They have the record of a replacement.
+    project: Project | None = None  # It has the lock and the audit trail; without one, the caller holds a lock.
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,8 @@ class Moment:
 class PathRestore:
     """A path, and the snapshot from which it comes."""
 
-    project: Project
+    records: Path
+    project: Project | None
     request: FileRequest
     repository: FileRepository
     container: SharedContainer
@@ -126,15 +128,15 @@ class PathRestore:
     def run(self, checks: Preflight, progress: Progress) -> RestoreOutcome:
         """Restore the path. Refuses a path that the snapshot lacks."""
         if self.around:
-            with locks.hold_project(self.project, "restore"):
-                replacement.finish(self.repository, self.project.records, progress)
-                with audited(self.project, "replace files") as audit:
+            with self._lock():
+                replacement.finish(self.repository, self.records, progress)
+                with audited(self.project, "replace files") if self.project else nullcontext(AuditOutcome()) as audit:
                     audit.detail = str(self)
                     return self._replace(self.around, checks, progress)
-        if REPLACEMENT.exists(self.project):  # this restore would delete its staging folder
+        if REPLACEMENT.exists(self.records):  # this restore would delete its staging folder
             self.container.close()  # the jobs of restores take turns
-            with locks.hold_project(self.project, "restore"):
-                replacement.finish(self.repository, self.project.records, progress)
+            with self._lock():
+                replacement.finish(self.repository, self.records, progress)
         place = self.place
         with restore.loaded_dumps(self.repository, self.manifest, place, self.site, progress) as loaded:
             done = restore.run(self.container, self.chosen, self.manifest, [place], progress, loaded=loaded)
@@ -147,6 +149,9 @@ class PathRestore:
         is_to_use = (self.is_beside or done.has_other_name) and not checks.is_amiss
         return checks.outcome(self._summary(done, where), self._use_of_copy() if is_to_use else None)
 
+    def _lock(self) -> AbstractContextManager[None]:
+        return locks.hold_project(self.project, "restore") if self.project else nullcontext()
+
     def _replace(self, around: Surroundings, checks: Preflight, progress: Progress) -> RestoreOutcome:
         place, application = self.place, around.stack
         with restore.loaded_dumps(self.repository, self.manifest, place, self.site, progress) as loaded:
@@ -156,7 +161,7 @@ class PathRestore:
                 self.manifest,
                 place,
                 around=around,
-                records=self.project.records,
+                records=self.records,
                 progress=progress,
                 loaded=loaded,
             )
@@ -265,6 +270,7 @@ def plan(
         ):
             place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
         yield PathRestore(
+            records=files.records,
             project=files.project,
             request=request,
             repository=repository,
@@ -349,7 +355,10 @@ def _choose(
             continue
         if snapshots := choice.of_cluster(listing.snapshots, repository.cluster_id, None):
             times += [snapshot.began for snapshot in snapshots]
-            chosen = choice.for_target(snapshots, target, moment.backups, now)
+            if not files.project:
+                chosen = choice.without_database(snapshots, target)
+            else:
+                chosen = choice.for_target(snapshots, target, moment.backups, now)
             sources.append(_Source(repository, container, listing, chosen))
         else:
             container.close()

@@ -40,6 +40,7 @@ def plan(cluster: Cluster, request: FileRequest, base: Path, progress: Progress)
         today=latest_selection(cluster),
         repository=repository,
         earlier=[*_earlier_stores(project, repository), *_earlier_folders(project, repository)],
+        records=project.records,
         project=project,
     )
     return file.plan(files, request, _moment(cluster, request.target, progress), base, progress)

@@ -185,7 +185,7 @@ def activate(
         with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
             outdated_files.warn(cluster.project, origin.configuration(), operator)
     report_remarks(recovery, checks, operator)
-    if recovery.has_sequences:
+    if recovery.has_sequences and (request.skips_ids or not request.lacks_no_row):
         checks.note(sequences.SKIPPED if request.skips_ids else sequences.REISSUED)
     return Activated(cluster=cluster, recovery=recovery, origin=origin, accepts_loss=request.source.accept_loss)
 

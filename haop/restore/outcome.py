@@ -22,6 +22,7 @@ class Kind(StrEnum):
     COPY = "copy"
     FROM_BACKUP = "from-backup"  # a cluster whose nodes have no data
     MACHINE = "machine"
+    STACK = "stack"  # of a lost machine, which has only snapshots
     DEPLOYMENT = "deployment"
 
 

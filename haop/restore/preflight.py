@@ -38,6 +38,7 @@ REQUIRED: Mapping[Kind, frozenset[Check]] = {
     Kind.COPY: _OF_DATA,
     Kind.FROM_BACKUP: _OF_DATA | _OF_APPLICATION | {Check.ACCESS},
     Kind.DEPLOYMENT: frozenset({Check.DEPLOYMENT}),  # It may leave the database and the uploads as they are.
+    Kind.STACK: _OF_APPLICATION,
     Kind.MACHINE: _OF_DATA | _OF_APPLICATION | {Check.OVERWRITE},
 }
 _SUBJECTS = {

@@ -106,6 +106,7 @@ class NodesRequest(_Request):
 
     source: Source
     skips_ids: bool
+    lacks_no_row: bool = False  # The backup is the last one of a planned move.
     is_for_store: bool = False  # The source's lineage and time then mean nothing if a repository has the backups.
 
 
@@ -129,6 +130,7 @@ class MachineRequest(_Request):
 
     store: str  # its URL, or the path of its recovery file
     source: Source
+    only: Sequence[str] = ()  # the stacks of a whole machine; none: all
     is_production: bool = False
     with_files: bool = True
     skips_ids: bool | None = None

@@ -73,6 +73,15 @@ has_other_settings() {  # than this backup
     digest=$(settings_digest) && [ "$digest" != "$(cat "$backups/$1.settings" 2>/dev/null)" ]
 }
 
+# Fails while a large job of another stack runs; see haop/backup/queue.py. A job that hangs holds this one up for an hour.
+join_queue() {
+    if [ ! -r /run/haop-queue/lock ] || ! type flock >/dev/null 2>&1; then return; fi
+    exec 5</run/haop-queue/lock
+    [ -e "$HAOP_SECRETS/queued" ] || touch "$HAOP_SECRETS/queued"
+    if ! flock -n 5 && is_recent "$HAOP_SECRETS/queued" 60; then return 1; fi
+    rm -f "$HAOP_SECRETS/queued"
+}
+
 run_schedule() {
     if is_recent "$repository/checked" 1 || ! lock_backups; then return; fi
     touch "$repository/checked"
@@ -82,6 +91,7 @@ run_schedule() {
     restorable=${HAOP_TIMES:+$(newest_restorable)}
     kind=$(due_backup "$restorable")
     if [ "$kind" ]; then
+        if [ "$restorable" ] && ! join_queue; then return; fi
         take_scheduled "$repository/scheduled"
     elif [ "$HAOP_TIMES" ] && store_needs_full_backup && ! is_recent "$HAOP_SECRETS/replaced" 60; then  # a bad disk may damage each one
         log_line LOG 'the offsite store cannot get the newest backup whole'

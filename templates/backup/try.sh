@@ -5,6 +5,7 @@ try() {
     if [ "${1:-}" ] && ! is_time_to_try; then return; fi
     id=$(newest_restorable)
     if [ "${1:-}" ] && [ -z "$id" ]; then return; fi
+    while [ "${1:-}" ] && ! join_queue; do sleep 10; done
     require_writer
     if [ -z "$id" ]; then refuse 'no backup can be restored to the present'; fi
     lower_priority

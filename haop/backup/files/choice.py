@@ -14,6 +14,7 @@ from haop.backup.files.manifest import ROOT, Manifest
 from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.backup.layout import PROVISIONAL
 from haop.backup.repository import Repository, local_time
+from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.model.text import elapsed_seconds
 from haop.system.clock import SYSTEM_CLOCK
@@ -132,6 +133,26 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     if not own:
         return at_time(snapshots, time + 1)  # whole seconds are stored
     return Choice(own, until=time, is_exact=True, fuller=_fuller(snapshots, own))
+
+
+def without_database(snapshots: Sequence[Snapshot], target: Target) -> Choice:
+    """Choose among the snapshots of a stack that has no other backups. Refuses a target that needs WAL."""
+    if target == Target():
+        return for_target(snapshots, target, Repository(), SYSTEM_CLOCK.now())
+    return replace(at_time(snapshots, time_without_database(snapshots, target)), is_exact=bool(target.name))
+
+
+def time_without_database(snapshots: Sequence[Snapshot], target: Target) -> float:
+    """Return the time of a target in a stack that has only snapshots. Refuses a target that needs WAL."""
+    if target.time:
+        return target.time.timestamp()
+    if not target.name:
+        raise Refused("this stack has only snapshots, and so no commit and no LSN", hint="name a time: --to-time")
+    if not (ends := [snapshot.ended for snapshot in snapshots if snapshot.tags.get(NAME) == target.name]):
+        names = dict.fromkeys(snapshot.tags[NAME] for snapshot in snapshots if NAME in snapshot.tags)
+        hint = f"there are: {', '.join(names)}" if names else "name a time: --to-time"
+        raise Refused(f"there is no restore point {target.name}", hint=hint)
+    return ends[-1]
 
 
 def wal_position(snapshot: Snapshot, tag: str = WAL_POSITION) -> tuple[int, Lsn] | None:

@@ -44,7 +44,7 @@ def take_snapshot(
     if full and after.damage and not (before.damage or taken.refuses_deletion):
         # This snapshot's check has found the damage, so a second one has to repair it.
         return take_snapshot(task, databases, name, operator, full=True)
-    _require_complete(task, taken, after)
+    require_complete(task, taken, after)
     return f"files: {taken.files} ({size(taken.bytes)}), in {task.repository.description}"
 
 
@@ -105,7 +105,8 @@ def _complete_repair(task: Task, operator: Operator) -> None:
             raise HaopError(damage, hint="haop explain file-backup-damaged")
 
 
-def _require_complete(task: Task, taken: Taken, status: Status) -> None:
+def require_complete(task: Task, taken: Taken, status: Status) -> None:
+    """Raise `Degraded` unless a snapshot has all files, and its repository is sound."""
     if status.damage:  # Damage that an earlier test has found counts too, because snapshots share their data.
         raise Degraded(findings.damage(status), hint=findings.damage_hint(status))
     if new_mounts := task.new_mounts(status, task.containers()):

@@ -26,6 +26,7 @@ WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start,
 INTERIM, DEPLOYED = "interim", "deployed"  # It is one between the hourly ones; it is the first after a deployment.
 ATTACHMENT, ATTACHED_FILE = "attachment", "/attachment"  # This is an image or a dump; see `attachments.py`.
 DUMPED_FILES = "dumped-files"  # the number of live files that its dumps replace
+MOVED = "moved"  # It is the last one of a planned move, and the store had all commits before it.
 VERSION = "version"  # `Manifest.version`
 NEEDS = "needs"  # the IDs of `Manifest.needed_snapshots`, joined by "+"
 

@@ -78,6 +78,7 @@ class Status:
     attempted_at: float = 0
     taken_at: float = 0  # when the job of the newest snapshot began
     renewed_at: float = 0  # likewise of the newest one that is no interim snapshot, and so has new dumps
+    seconds: float = 0  # for which that one has run
     looked_at: float = 0  # for changes; the end of a snapshot counts too
     watch: Watch | None = None
     listed_at: float = 0  # that snapshot's own time, by which a restore names it

@@ -2,9 +2,11 @@
 
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 
 from haop.application.stack import Listed
+from haop.backup import queue
 from haop.backup.files import changes
 from haop.backup.files.database_backups import DatabaseBackups, have_other_data
 from haop.backup.files.records import Status
@@ -19,6 +21,7 @@ _LOOK_SECONDS = (
     180.0  # With the pause between two calls and the snapshot itself, an upload is stored within five minutes.
 )
 _USUAL_SECONDS = 3600.0
+_LARGE_SECONDS = 60.0  # A stack whose last snapshot took longer waits in the machine's queue.
 
 
 def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
@@ -35,7 +38,17 @@ def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
 
 
 def _run(task: Task, databases: Sequence[DatabaseBackups], containers: Sequence[Listed]) -> None:
-    due = due_jobs(task, task.status.read(), versions(containers), time.time())
+    status, deployed = task.status.read(), versions(containers)
+    due = due_jobs(task, status, deployed, time.time())
+    with (
+        queue.turn()
+        if SNAPSHOT in due and may_wait(task, status, deployed, time.time())
+        else nullcontext(enter_result=True) as is_free
+    ):
+        _run_jobs(task, databases, due if is_free else due - {SNAPSHOT})
+
+
+def _run_jobs(task: Task, databases: Sequence[DatabaseBackups], due: set[str]) -> None:
     is_interim = SNAPSHOT not in due and is_look_due(task, task.status.read(), time.time()) and _has_changes(task)
     was_provisional = task.status.read().is_paused
     if not (due or is_interim or was_provisional) or task.repository.is_busy():
@@ -90,6 +103,12 @@ def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float
     if has_passed(min(scaled(_RETRY_SECONDS), archive.files_seconds), status.attempted_at):
         return due | failed
     return due - failed
+
+
+def may_wait(task: Task, status: Status, deployed: Mapping[str, str], now: float) -> bool:
+    """Return whether a due snapshot is large, follows no deployment, and has not waited for long. Pure."""
+    is_overdue = now - status.renewed_at > 2 * task.archive.files_seconds
+    return status.seconds > _LARGE_SECONDS and deployed.items() <= status.versions.items() and not is_overdue
 
 
 def is_look_due(task: Task, status: Status, now: float) -> bool:

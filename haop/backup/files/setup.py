@@ -23,6 +23,7 @@ from haop.clients.docker import file_workers
 from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.core.runtimes.hosts import ssh
+from haop.core.state.record import Where
 from haop.errors import HaopError
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -50,14 +51,22 @@ def refresh(project: Project, variables: Mapping[str, str], archive: Archive, pr
             selection = mounts.select(stack, archive.repository, archive.exclude, latest)
             folder = _local_folder(project, archive, earlier)
             is_closed = bool(folder and data_mounts.is_private(os.path.realpath(folder)))
-            SELECTION.write(project, replace(selection, repository=folder, is_behind_closed_folder=is_closed))
-            _report_changes(earlier, selection, archive.exclude)
-            store.update(partial(_with_selection, selection=selection))
+            selection = replace(selection, repository=folder, is_behind_closed_folder=is_closed)
+            accept(project, store, selection, earlier, archive.exclude)
     if task := of_project.task(project, variables):
         resume(task, progress)
         if project.spec.hosts:
             save_selection(project, task.selection)
             timer.start(task)
+
+
+def accept(
+    records: Where, store: StatusStore, selection: Selection, earlier: Selection | None, exclude: Sequence[str]
+) -> None:
+    """Record the mounts that a command has selected, and say how they differ from the `earlier` ones."""
+    SELECTION.write(records, selection)
+    _report_changes(earlier, selection, exclude)
+    store.update(partial(_with_selection, selection=selection))
 
 
 def resume(task: Task, progress: Progress) -> None:
@@ -81,10 +90,10 @@ def continue_from(project: Project, restored: Manifest, ended: float) -> None:
         StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 
-def expect(project: Project, restored: Manifest, ended: float) -> None:
+def expect(store: StatusStore, restored: Manifest, ended: float) -> None:
     """Let the first snapshot of a restored machine notice the mounts that lack the files of the lost one."""
     contents = emptied.of_manifest(restored, math.ceil(ended))
-    StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
+    store.update(lambda status: status if status.taken_at else replace(status, contents=contents))
 
 
 def stop(project: Project) -> None:

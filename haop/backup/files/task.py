@@ -62,6 +62,8 @@ class Task:
     archive: Archive  # The intervals, the retention and the exclusions.
     status: StatusStore
     tags: Mapping[str, str] = field(default_factory=dict)  # Every snapshot gets these.
+    # The restart policy of each container that a planned move has stopped, by its ID. A restore undoes that stop.
+    paused: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def digest(self) -> str:
@@ -85,6 +87,12 @@ class Task:
     def containers(self) -> Sequence[Listed]:
         """List the stack's containers, the oldest first."""
         return self.stack.observe().containers
+
+    def awaits_snapshot(self) -> bool:
+        """Return whether a drill would find what the next snapshot mends. After a failed job none may come."""
+        status = self.status.read()
+        is_current = status.selection == self.digest and versions(self.containers()).items() <= status.versions.items()
+        return not (status.problems or (status.taken_at and is_current))
 
     @contextmanager
     def turn(self) -> Iterator[bool]:
@@ -153,6 +161,7 @@ class Task:
                 _with_result(status, taken, ended, is_provisional=bool(provisional)),
                 taken_at=began,
                 renewed_at=status.renewed_at if is_interim else began,
+                seconds=status.seconds if is_interim else ended - began,
                 looked_at=time.time(),
                 sqlite_copies={
                     path: job.manifest.earlier_copies.get(path, taken.snapshot) for path in taken.waiting_sqlite_files
@@ -235,7 +244,7 @@ class Task:
                 # The containerd store may have dropped the image since it was stored.
                 is_known = not present.fingerprint and service in by_service and by_service[service].id == present.id
                 by_service[service] = by_service[service] if is_known else present
-            record = observed.record(docker)
+            record = observed.record(docker).with_restart_policies(self.paused)
         for mount in missing:
             if mount.name == COMPOSE_FOLDER:  # No restore could use a snapshot without it.
                 raise HaopError(f"{mount.location} is gone", hint="haop explain file-backup-failed")
@@ -249,7 +258,9 @@ class Task:
             problems=(*problems, *(f"{mount.location} is gone" for mount in missing if mount.location in in_use)),
             left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, selection, containers)),
             images=by_service,
-            running=tuple(sorted({service_of(listed) for listed in containers if listed["State"] != "exited"})),
+            running=tuple(
+                sorted({service_of(c) for c in containers if c["State"] != "exited" or c["Id"] in self.paused})
+            ),
             deployed_at={service_of(listed): listed["Created"] for listed in containers},
             configurations={service_of(listed): listed["Labels"].get(CONFIGURATION, "") for listed in containers},
             settings={docker_record.service_of(details): settings_digest(details) for details in record.containers},

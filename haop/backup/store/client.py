@@ -43,14 +43,16 @@ class StoreClient:
         present = spec.sidecars.get(Offsite.name)
         return cls(access, spec.deployment.in_containers, image=present.image if present else None, network=spec.name)
 
-    def run(self, *arguments: str) -> str:
+    def run(self, *arguments: str, text: str = "") -> str:
         """Run a command of `worker/__main__.py` with an empty repository, and return its output.
+
+        `text` is the command's input.
 
         Raises:
             Refused: rclone cannot run where it would reach the store.
             HaopError: the command failed.
         """
-        image, script = self._image() if self._uses_docker() else None, self._script(arguments)
+        image, script = self._image() if self._uses_docker() else None, self._script(arguments, text)
         try:
             if not image:
                 return programs.run(("sh", "-s"), stdin=script, timeout=None).stdout
@@ -93,7 +95,7 @@ class StoreClient:
             raise Refused(f"haop needs Docker or rclone to reach the store. {error}", hint=error.hint) from error
         return True
 
-    def _script(self, arguments: tuple[str, ...]) -> str:
+    def _script(self, arguments: tuple[str, ...], text: str) -> str:
         """Return the shell's standard input. Its printf is built in, so no process has a secret as an argument."""
         files = {
             "offsite.sh": rendering.offsite_script(),
@@ -101,11 +103,12 @@ class StoreClient:
             "secrets/key_id": self.access.key_id,
             "secrets/key": self.access.key,
             "secrets/password": self.access.password,
+            "secrets/input": text,
         }
         lines = [
             _PREAMBLE,
             *(f"export {name}={shlex.quote(value)}" for name, value in self.access.offsite.store_environment.items()),
-            *(f"printf '%s\\n' {shlex.quote(text)} >{name}" for name, text in files.items()),
+            *(f"printf '%s\\n' {shlex.quote(content)} >{name}" for name, content in files.items()),
             f"sh offsite.sh {shlex.join(arguments)} </dev/null\n",
         ]
         return "\n".join(lines)

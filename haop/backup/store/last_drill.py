@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from collections.abc import Mapping
 
 from haop.backup.config import archive_with_files
 from haop.backup.records import LAST_OFFSITE_DRILL, OffsiteDrill
@@ -22,6 +23,10 @@ def store_digest(project: Project) -> str:
 
     A new key keeps the digest.
     """
-    variables, has_files = recovery_file.variables(project), bool(archive_with_files(project.spec.sidecars))
+    return digest_of(recovery_file.variables(project), has_files=bool(archive_with_files(project.spec.sidecars)))
+
+
+def digest_of(variables: Mapping[str, str], *, has_files: bool) -> str:
+    """Return that digest for the variables of a recovery file."""
     address = [normalised_url(variables.get(name, "")) for name in (STORE, ENDPOINT)]
     return hashlib.sha256(json.dumps([*address, variables.get(PASSWORD, ""), has_files]).encode()).hexdigest()[:16]

@@ -36,7 +36,7 @@ def variables(project: Project) -> dict[str, str]:
 
 def stored(project: Project) -> dict[str, str]:
     """Return the variables of a project's recovery file; none if it is missing or cannot be read."""
-    return _read_if_intact(path_of(project))
+    return read_if_intact(path_of(project))
 
 
 def is_outdated(project: Project) -> bool:
@@ -77,7 +77,7 @@ def save_untested(project: Project) -> None:
 
     They never become the recovery file: haop takes that file as proof that its values have opened the store.
     """
-    values, known = variables(project), map(_read_if_intact, (path_of(project), *former_paths(project)))
+    values, known = variables(project), map(read_if_intact, (path_of(project), *former_paths(project)))
     if STORE in values and not any(opens_same_backups(values, each) for each in known):
         state_file.make_folder(path_of(project).parent, mode=0o755)
         _write_former(project, render(project.spec.name, values).encode())
@@ -88,10 +88,10 @@ def opens_same_backups(first: Mapping[str, str], second: Mapping[str, str]) -> b
     return is_same_store(first, second) and first.get(PASSWORD) == second.get(PASSWORD)
 
 
-def render(name: str, values: Mapping[str, str]) -> str:
-    """Return the text of the recovery file of the cluster with this name."""
+def render(name: str, values: Mapping[str, str], header: str = _HEADER) -> str:
+    """Return the text of the recovery file of the cluster or the machine with this name."""
     lines = (f"{variable}={_quoted(value)}\n" for variable, value in values.items())
-    return _HEADER.format(name=name, file=RECOVERY_FILE.named(name).name) + "".join(lines)
+    return header.format(name=name, file=RECOVERY_FILE.named(name).name) + "".join(lines)
 
 
 def read(path: Path) -> dict[str, str]:
@@ -121,7 +121,8 @@ def find(folder: Path, url: str) -> dict[str, str]:
     return first
 
 
-def _read_if_intact(path: Path) -> dict[str, str]:
+def read_if_intact(path: Path) -> dict[str, str]:
+    """Return the variables of a recovery file; none if it is missing or cannot be read."""
     try:
         return read(path)
     except Refused:

@@ -68,13 +68,13 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         StoreClient.for_project(tested, owner.project) if owner.project else StoreClient(tested, owner.in_container)
     )
     with progress.step("test the offsite store" if writes else "read the offsite store"):
-        content, _, identifier = _run(client, "survey").partition(" ")
+        content, _, identifier = run_test(client, "survey").partition(" ")
         if content == "unreadable":
             raise _unreadable_error(access, is_present=is_present)
         # After an upgrade, a project's store has the identifier of the previous version.
         if content == "backups" and not is_present and identifier != owner.identifier():
             raise Refused(f"--offsite: {access.url} has the backups of another database", hint=_way_out(access))
-        refuses_deletion = writes and _run(client, "probe") == "kept"
+        refuses_deletion = writes and run_test(client, "probe") == "kept"
     offsite = owner.project.spec.sidecars.get(Offsite.name) if owner.project else None
     chosen = offsite.drill_seconds if isinstance(offsite, Offsite) else None
     is_declined = isinstance(offsite, Offsite) and not offsite.include_configuration
@@ -95,7 +95,8 @@ def drill_edit(*, is_on: bool) -> Edit:
     return Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values=values))
 
 
-def _run(client: StoreClient, command: str) -> str:
+def run_test(client: StoreClient, command: str) -> str:
+    """Run a command of the store's program for `--offsite`, and return its output. Any failure is a refusal."""
     try:
         return client.run(command).strip()
     except Refused:

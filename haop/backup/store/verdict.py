@@ -50,11 +50,16 @@ def judge(evidence: Evidence, now: datetime) -> OffsiteVerdict:
     seconds = None if behind is None else round(behind.total_seconds(), 3)
     if obstacle := next(_obstacles(evidence, now), None):
         return OffsiteVerdict(answer=OffsiteAnswer.NO, why=obstacle[0], next_step=obstacle[1], lag_seconds=seconds)
+    return of_drill(evidence.drill, evidence.store, seconds)
+
+
+def of_drill(drill: OffsiteDrill | Gap | None, digest: str, seconds: float | None = None) -> OffsiteVerdict:
+    """Return the verdict about a store with this digest, of which nothing is known to be wrong."""
     why = None
-    match evidence.drill:
+    match drill:
         case Gap(why=reason):
             why = f"the result of the last drill cannot be read: {reason}"
-        case OffsiteDrill(store=store) if store != evidence.store:
+        case OffsiteDrill(store=store) if store != digest:
             why = "the store, its password or backup.files has changed since the last drill"
         case OffsiteDrill(is_restored=False):
             why = "the last drill had no room for a restore, and has only verified the objects"

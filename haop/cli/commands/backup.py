@@ -10,7 +10,7 @@ from haop.cli.commands.changes import changes
 from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup, Task, listed
-from haop.cli.opening import Reads, open_cluster
+from haop.cli.opening import Reads, open_cluster, open_file_stack
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.cli.policy import Policy
@@ -29,7 +29,8 @@ IdArgument = Annotated[str, typer.Argument(metavar="BACKUP", help="As haop backu
 app = typer.Typer(
     rich_markup_mode=None,
     help="Take a backup now; list, verify, keep or remove backups. To restore one: haop restore.",
-    epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup list\n  haop backup changes\n",
+    epilog="\b\nExamples:\n  haop backup\n  haop backup --full\n  haop backup --all --stop-applications\n"
+    "  haop backup list\n  haop backup changes\n",
 )
 
 
@@ -43,16 +44,37 @@ def register(root: typer.Typer) -> None:
 def take(
     ctx: typer.Context,
     full: Annotated[bool, typer.Option("--full", help="Read each of the application's files again.")] = False,
+    all_stacks: Annotated[bool, typer.Option("--all", help="Each stack of haop protect --all.")] = False,
+    stop_applications: Annotated[
+        bool, typer.Option("--stop-applications", help="With --all: stop them first, to move to another machine.")
+    ] = False,
+    yes: YesOption = False,
+    as_json: Annotated[bool, typer.Option("--json", help="With --all: print only JSON on standard output.")] = False,
 ) -> None:
     """Take a backup now, in addition to the scheduled ones; or list, verify, keep or remove backups.
 
     If haop backs up the application's files, a snapshot of them follows. With an offsite store, the command
     ends when the store has the backup. To restore a backup: haop restore.
 
+    With --all --stop-applications it asks, stops the applications for good, and returns when the store has all of
+    each stack. If a backup fails, they start again.
+
     \b
     Exit codes: 0 done, 1 failed, 2 refused, 3 the database is backed up, but not the files, or not offsite.
     """
     if ctx.invoked_subcommand:
+        return
+    if (stop_applications or as_json) and not all_stacks:
+        raise Refused(f"{'--json' if as_json else '--stop-applications'} needs --all", hint="add it")
+    if all_stacks:
+        from haop.cli.machine import backup as machine
+
+        machine.back_up(Terminal(yes), full=full, stops_applications=stop_applications, as_json=as_json)
+        return
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine.stack import take_snapshot
+
+        take_snapshot(stack, "", full=full)
         return
     from haop.backup import commands
     from haop.system.dialogue import on_interrupt
@@ -101,6 +123,11 @@ def list_backups(
     from haop.upgrade import configuration
 
     store_time = parse_store_time(store_as_of)
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine.stack import list_snapshots
+
+        list_snapshots(stack, store_time, as_json=as_json)
+        return
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     for finding in commands.retention_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
@@ -134,9 +161,10 @@ def deployments(
       haop backup deployments --last 30 --json
     """
     from haop.cli.output.deployments import result
+    from haop.cli.restore.deployment import open_application
     from haop.restore.deployment import overview
 
-    show(result(overview.find(open_cluster(ctx), last, Terminal())), as_json)
+    show(result(overview.find(open_application(ctx), last, Terminal())), as_json)
 
 
 @app.command()
@@ -160,6 +188,11 @@ def verify(
       haop backup verify
       haop backup verify --offsite
     """
+    if not ids and (stack := open_file_stack(ctx)):
+        from haop.cli.machine.stack import verify_snapshots
+
+        verify_snapshots(stack)
+        return
     if offsite:
         from haop.backup.store import recovery_file
         from haop.cli.output.offsite_drill import verified as result
@@ -245,6 +278,11 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     def ask(expired: Sequence[str]) -> None:
         Terminal(yes).confirm(f"Remove the backups {', '.join(expired)}?")
 
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine.stack import prune_snapshots
+
+        prune_snapshots(stack, Terminal(yes))
+        return
     cluster = open_cluster(ctx)
     services = BackupService.all_of(cluster)
     if findings := commands.retention_findings(cluster.project.spec):
@@ -275,6 +313,11 @@ def restore_point(
 
     if not _POINT.fullmatch(name):
         raise Refused(f"a restore point cannot be called {name!r}", hint="letters, digits, dots, dashes, underscores")
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine.stack import take_snapshot
+
+        take_snapshot(stack, name, full=False)
+        return
     cluster = open_cluster(ctx)
     lsn = commands.create_restore_point(cluster, name)
     if not commands.contents(cluster).health.restorable:

@@ -8,7 +8,7 @@ import typer
 from haop.cli import defer_collection, habits
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.help import Task, listed
-from haop.cli.opening import Reads, open_cluster
+from haop.cli.opening import Reads, open_cluster, open_file_stack
 from haop.cli.options import JsonOption, YesOption, node_argument
 from haop.cli.output import show
 from haop.cli.policy import Policy, When
@@ -65,6 +65,9 @@ def up(
     ] = False,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
     carry_edits: Annotated[bool, typer.Option("--carry-edits", help=_CARRY_EDITS)] = False,
+    all_stacks: Annotated[
+        bool, typer.Option("--all", help="Each stack of haop protect --all, and their guard.")
+    ] = False,
     _detach: Annotated[
         bool, typer.Option("--detach", "-d", "--wait", help="No effect: haop up always waits, then returns.")
     ] = False,
@@ -91,8 +94,17 @@ def up(
       haop up --carry-edits --yes
                               also apply ALTER SYSTEM, and the edits of an adopted service, on all nodes
       haop up --prune         after removing a node or a host from haop.toml
+      haop up --all           after an update of haop, for a whole machine
     """
     defer_collection()
+    stack = None if all_stacks else open_file_stack(ctx)
+    if all_stacks or stack:
+        from haop.cli.commands import protect_machine as machine
+
+        if prune or accept_loss or carry_edits:
+            raise Refused("that option is for the nodes of one cluster", hint="give it in that cluster's folder")
+        machine.up(stack, Terminal(yes), as_json=as_json)
+        return
     from haop.cli.output import cluster as results
     from haop.cli.output import status
     from haop.core.operations import heal

@@ -29,12 +29,12 @@ def list_projects(ctx: typer.Context, as_json: JsonOption = False) -> None:
     It works in any folder, and changes nothing. It shows your own projects, and for root those of all users. All
     are asked at once; one that does not answer within 10 seconds has the health "unknown". Below them stand the
     PostgreSQL containers that haop does not protect, each with the command that protects it, or the reason why none
-    does.
+    does. After haop protect --all, it says whether the one recovery file brings the machine back.
 
     \b
     Columns:
       Folder           the project folder; a long one is shown by its end
-      Step             protected, adopted, cluster (new, on Compose), local, follower or hosts
+      Step             protected, adopted, cluster (new, on Compose), local, follower, hosts, or files (only snapshots)
       Health           as in haop status; or stopped, or unknown
       Restorable here  the age of the latest state that the backups can restore; none, gap or unknown
       From store       the same for the offsite store

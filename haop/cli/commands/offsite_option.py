@@ -153,7 +153,7 @@ class OffsiteSetup:
         if not (self.dry_run or self.alerts.send_test(root, is_running=is_running)):
             result = result._replace(exit_code=result.exit_code or Degraded.exit_code)
         if self.result and self.has_new_recovery_file and self.asks:
-            _hand_over(self.result.recovery_file)
+            hand_over(self.result.recovery_file)
         show(with_result(result, self.result, is_running=is_running), as_json)
 
     def await_copy(self, root: Path) -> None:
@@ -168,7 +168,7 @@ class OffsiteSetup:
             if self.result and self.has_new_recovery_file:
                 Terminal().remark(f"the store is set up; keep this file elsewhere: {self.result.recovery_file}")
                 if self.asks:
-                    _hand_over(self.result.recovery_file)
+                    hand_over(self.result.recovery_file)
             raise
 
     def _await_backup(self, root: Path) -> None:
@@ -179,7 +179,7 @@ class OffsiteSetup:
             self.result = StoreResult(self.result.url, file, store_hooks.await_first_copy(cluster, terminal))
 
 
-def _hand_over(file: Path) -> None:
+def hand_over(file: Path) -> None:
     """Show the recovery file, and wait until the operator has stored it: this machine has the only copy."""
     terminal = Terminal()
     terminal.announce("\nWithout this file, a lost machine's backups stay locked. Copy it into a password manager:\n")

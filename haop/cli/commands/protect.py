@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from haop.steps.protect.ladder import Undone
     from haop.steps.protect.plan import Plan
 
-_EXAMPLE = "for example: haop protect db"
+_EXAMPLE = "for example: haop protect db; for every stack on this machine: haop protect --all"
 
 
 def register(app: typer.Typer) -> None:
@@ -43,6 +43,10 @@ def register(app: typer.Typer) -> None:
 def protect(
     ctx: typer.Context,
     container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,
+    all_stacks: Annotated[bool, typer.Option("--all", help="Every stack on this machine, and later ones.")] = False,
+    skip: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="With --all: leave this stack out; repeatable.")
+    ] = None,
     backup: BackupOption = None,
     offsite: OffsiteOption = None,
     backup_files: FilesOption = None,
@@ -59,7 +63,11 @@ def protect(
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Add backups and alerts to a postgres container, with no restart.
+    """Add backups and alerts to a machine or a stack, with no restart.
+
+    --all protects every Compose project and every container with a writable mount. PostgreSQL 15 and newer gets
+    continuous backups, and every stack gets snapshots with its images and the dumps of its other databases. One
+    recovery file brings all of it back. Without CONTAINER, the command protects the stack of this folder in that way.
 
     In the folder of a Compose project, name its database service; anywhere else, name the container. It needs
     PostgreSQL 15 or newer. The container and your Compose files stay as they are. haop adds its roles, its database,
@@ -81,6 +89,8 @@ def protect(
 
     \b
     Examples:
+      haop protect --all --backup /mnt/backups --offsite s3://backups/server1
+      haop protect --all --skip jellyfin --exclude cloud:./cache
       haop protect db --dry-run
       haop protect db
       haop protect shop-postgres --backup /mnt/backups/shop --yes
@@ -90,6 +100,7 @@ def protect(
       haop protect --accept-data
       haop protect --undo
     """
+    from haop.cli.commands import protect_machine as machine
     from haop.cli.commands.alerts_option import AlertsSetup
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
@@ -103,6 +114,15 @@ def protect(
         raise Refused(
             "--undo and --accept-data take no other settings, nor each other", hint="see: haop protect --help"
         )
+    has_project_options = accept_data or backup_files is not None or {name, database} != {None}
+    if (skip and (undo or not all_stacks)) or (all_stacks and (container or has_project_options)):
+        raise Refused("--skip needs --all, which takes no option of a single database", hint="see: haop protect --help")
+    stack = None if all_stacks or has_project_options else machine.stack_named(ctx, container, undo=undo)
+    if all_stacks or stack:
+        request = machine.Request(stack=stack, backup=backup, offsite=offsite, skip=skip or (), exclude=exclude or ())
+        carry_out = machine.undo if undo else machine.protect
+        carry_out(ctx, request, Terminal(yes), dry_run=dry_run, as_json=as_json)
+        return
     if not (container or undo or accept_data or ((offsite or changes_files) and not (backup or name))):
         raise Refused("name the Compose service or the container", hint=_EXAMPLE)
     base, found = folder(ctx), None

@@ -436,6 +436,9 @@ def machine(
         str | None, typer.Argument(metavar="[FILE|URL]", help="The recovery file, or the offsite store.")
     ] = None,
     production: Annotated[bool, typer.Option("--production", help="It replaces production; else a rehearsal.")] = False,
+    only: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Of a whole machine, only this stack; repeatable.")
+    ] = None,
     skip_ids: Annotated[
         bool | None,
         typer.Option("--skip-ids/--no-skip-ids", help="Issue no lost id again; default: yes.", show_default=False),
@@ -458,6 +461,8 @@ def machine(
 ) -> None:
     """Bring database, files and images of a lost machine into this folder.
 
+    With the file of haop protect --all, each stack returns to its former folder.
+
     Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 
     \b
@@ -472,6 +477,7 @@ def machine(
         request = MachineRequest(
             store=store,
             source=parse_source(ctx.params),
+            only=only or (),
             is_production=production,
             with_files=not no_files,
             skips_ids=skip_ids,

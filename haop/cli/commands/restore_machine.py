@@ -15,6 +15,7 @@ from haop.cli.output import outcome as screens
 from haop.cli.output.cluster import started
 from haop.cli.policy import Policy
 from haop.errors import Refused
+from haop.machine.records import INDEX_FOLDER
 from haop.restore.machine import plan, procedure, production, project, stored
 from haop.restore.outcome import Kind, RestoreOutcome
 from haop.restore.preflight import Preflight
@@ -26,9 +27,18 @@ def machine(ctx: typer.Context, request: MachineRequest, *, yes: bool, as_json: 
     start, terminal = folder(ctx).resolve(), Terminal(yes)
     checks = Preflight(Kind.MACHINE, terminal)
     request = _with_backup_folder(request, start)
-    become_owner(start)
     known, name = project.variables_of_begun(start), "haop restore machine"
     access = store_options.access(request.store, start, name, may_ask=not yes, needs_password=True, of_project=known)
+    if access.url.endswith(f"/{INDEX_FOLDER}"):
+        from haop.cli.machine.restore import restore
+
+        restore(ctx, access, request, terminal, as_json=as_json)
+        return
+    if request.only:
+        raise Refused(
+            f"--only: {access.url} has one stack", hint="leave it out, or name the file of haop protect --all"
+        )
+    become_owner(start)
     in_store = stored.read(access, request.source, terminal)
     show(Result([styled("\n".join(plan.summary(in_store)), err=as_json)]))
     chosen = procedure.choose(in_store, start, request, terminal)

@@ -7,7 +7,7 @@ import typer
 from haop.cli import defer_collection
 from haop.cli.dialogue import Terminal
 from haop.cli.help import Task, listed
-from haop.cli.opening import load_project, open_cluster
+from haop.cli.opening import load_project, open_cluster, open_file_stack
 from haop.cli.options import DryRunOption, JsonOption, ToOption, YesOption, node_argument
 from haop.cli.output import Result, show
 from haop.cli.policy import Policy, When
@@ -259,6 +259,11 @@ def acknowledge(ctx: typer.Context) -> None:
     from haop.core.cluster.feature import features
     from haop.core.project import losses, migration
 
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine import stack as commands
+
+        commands.acknowledge(stack)
+        return
     project = load_project(ctx)
     migration.migrate_if_needed(project)
     lost = [*map(str, losses.acknowledge(project))]

@@ -6,7 +6,7 @@ import typer
 
 from haop.cli import defer_collection, habits
 from haop.cli.help import Task, listed
-from haop.cli.opening import open_cluster
+from haop.cli.opening import open_cluster, open_file_stack
 from haop.cli.options import JsonOption
 from haop.cli.output import show
 from haop.cli.policy import Policy
@@ -65,6 +65,11 @@ def status(
     """
     if watch and as_json:
         raise Refused("--watch and --json cannot be combined", hint="omit one of them")
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine import stack as commands
+
+        commands.status(stack, watch=watch, strict=strict, as_json=as_json)
+        return
     if watch:
         from haop.cli.output.watch import watch as keep_watching
 

@@ -16,6 +16,7 @@ from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.cli.policy import Policy
+from haop.errors import Refused
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -117,6 +118,9 @@ def restore(
     offsite: Annotated[
         bool, typer.Option("--offsite", help="Restore from the offsite store, as after a fire.")
     ] = False,
+    all_stacks: Annotated[
+        bool, typer.Option("--all", help="With --offsite: each stack of haop protect --all, from its one file.")
+    ] = False,
     options: RunOptions,
 ) -> None:
     """Prove that the backups can be restored.
@@ -141,10 +145,13 @@ def restore(
     Examples:
       haop drill restore --yes
       haop drill restore --offsite
+      haop drill restore --offsite --all
     """
     if offsite:
-        offsite_drill.drill(ctx, options)
+        offsite_drill.drill(ctx, options, all_stacks=all_stacks)
         return
+    if all_stacks:
+        raise Refused("--all needs --offsite", hint="add it")
     from haop.drills.scenarios import find
 
     drill_run.run(ctx, (find("restore"),), options)

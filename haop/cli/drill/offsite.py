@@ -6,7 +6,7 @@ import typer
 
 from haop.cli.dialogue import Terminal
 from haop.cli.drill.run import RunOptions
-from haop.cli.opening import open_cluster
+from haop.cli.opening import open_cluster, open_file_stack
 from haop.cli.output import Result, show, styled
 from haop.errors import HaopError, Refused
 
@@ -14,7 +14,7 @@ from haop.errors import HaopError, Refused
 _OPTIONS = {"yes", "as_json", "output", "allow_production", "approved_by", "ticket", "reason"}
 
 
-def drill(ctx: typer.Context, options: RunOptions) -> None:
+def drill(ctx: typer.Context, options: RunOptions, *, all_stacks: bool) -> None:
     """Run the drill. It takes no lock of the cluster: a real restore must be able to begin at any moment."""
     from haop.backup.store import recovery_file
     from haop.cli.output import offsite_drill as results
@@ -27,10 +27,23 @@ def drill(ctx: typer.Context, options: RunOptions) -> None:
             raise Refused(f"--offsite runs once, without test clients, and takes no {option}", hint="leave it out")
     outputs.check(options.output)
     options.check()
-    cluster = open_cluster(ctx)
-    occasion = run.Occasion(approved_by=options.approved_by, ticket=options.ticket, reason=options.reason)
-    report = run.drill(cluster, recovery_file.stored(cluster.project), occasion, Terminal())
-    show(results.report(report, history.page_of(cluster.project, report)), options.as_json)
+    if all_stacks:
+        from haop.cli.machine.backup import drill as drill_machine
+
+        if options.output or options.approved_by or options.ticket or options.reason:
+            raise Refused("--all writes no report of its own", hint="for a report, run the drill in a stack's folder")
+        drill_machine(as_json=options.as_json)
+        return
+    if stack := open_file_stack(ctx):
+        from haop.machine.drill import of_stack
+
+        report, page = of_stack(stack, Terminal()), None
+    else:
+        cluster = open_cluster(ctx)
+        occasion = run.Occasion(approved_by=options.approved_by, ticket=options.ticket, reason=options.reason)
+        report = run.drill(cluster, recovery_file.stored(cluster.project), occasion, Terminal())
+        page = history.page_of(cluster.project, report)
+    show(results.report(report, page), options.as_json)
     for file in options.output or ():
         try:
             file.write_text(summary.WRITERS[file.suffix](report), encoding="utf-8")

@@ -12,11 +12,12 @@ from rich.text import Text
 
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
-from haop.cli.output.status import findings_document, restorable_document, verdict_document, verdict_text
+from haop.cli.output.status import finding_text, findings_document, restorable_document, verdict_document, verdict_text
 from haop.diagnostics.inventory.containers import UnprotectedContainer
 from haop.diagnostics.inventory.problem import Problem
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
 from haop.diagnostics.inventory.survey import Inventory
+from haop.diagnostics.inventory.whole_machine import MachineSummary
 from haop.model.finding import Severity
 from haop.model.health import Health
 from haop.model.offsite_verdict import OffsiteAnswer
@@ -38,9 +39,33 @@ def result(inventory: Inventory) -> Result:
         "unprotected": [*map(asdict, inventory.unprotected)],
         "of_other_users": [*inventory.of_other_users],
         "docker_problem": inventory.docker_problem and asdict(inventory.docker_problem),
+        "machine": inventory.machine and _machine_document(inventory.machine),
     }
     is_healthy = all(each.health is Health.HEALTHY for each in inventory.projects)
+    is_healthy &= not inventory.machine or inventory.machine.is_healthy
     return Result(_parts(inventory), document, 0 if is_healthy else 3)
+
+
+def _machine_document(machine: MachineSummary) -> dict[str, Any]:
+    return {
+        "offsite": verdict_document(machine.offsite),
+        "recovery_file": machine.recovery_file,
+        "findings": findings_document(machine.findings),
+        "gone": [*machine.gone],
+        "skipped": [*machine.skipped],
+    }
+
+
+def _machine_parts(machine: MachineSummary) -> Iterator[Part]:
+    yield from (styled(finding_text(finding)) for finding in machine.findings)
+    for name, folder in machine.gone.items():
+        yield one_line(f"{name} is gone, and keeps its last backup; to let that go: haop -C {folder} protect --undo")
+    if machine.skipped:
+        yield one_line(f"skipped: {', '.join(machine.skipped)}; to protect one, in its folder: haop protect")
+    if machine.offsite:
+        yield styled(Text.assemble(("the machine ", "bold"), verdict_text(machine.offsite)))
+        if machine.offsite.why and machine.offsite.next_step:
+            yield styled(f"  hint: {one_line(machine.offsite.next_step)}", "dim")
 
 
 def _project_document(project: ProjectSummary) -> dict[str, Any]:
@@ -65,10 +90,13 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
         yield "you have no project of haop on this machine"
     for project in inventory.projects:
         yield from (styled(_remark(project.name, each)) for each in _problems(project))
-        if project.offsite:
+        if project.offsite and not (inventory.machine and project.offsite.answer is not OffsiteAnswer.NO):
             yield styled(Text.assemble((f"{one_line(project.name)}: ", "bold"), verdict_text(project.offsite)))
     if any(each.needs_up for each in inventory.projects):
-        yield "to bring a project up to this version of haop: haop -C FOLDER up"
+        command = "haop up --all" if inventory.machine else "haop -C FOLDER up"
+        yield f"to bring a project up to this version of haop: {command}"
+    if inventory.machine:
+        yield from _machine_parts(inventory.machine)
     if names := inventory.of_other_users:
         yield f"only root and their owners see the projects of other users: {one_line(', '.join(names))}"
     if problem := inventory.docker_problem:

@@ -17,7 +17,7 @@ EXIT_CODES = {"passed": 0, "missed": 3, "inconclusive": 5}
 _STYLES = {"passed": "green", "missed": "red", "inconclusive": "yellow"}
 
 
-def report(found: OffsiteReport, page: Path) -> Result:
+def report(found: OffsiteReport, page: Path | None) -> Result:
     def text() -> Iterator[Part]:
         yield from (Text(f"{name:<22}{value}") for name, value in summary.figures(found))
         yield from (styled(Text(f"would lack: {one_line(each)}")) for each in found.lacks)
@@ -26,7 +26,7 @@ def report(found: OffsiteReport, page: Path) -> Result:
             yield styled(Text(one_line(found.caveat)), "yellow")
         verdict = (found.verdict.upper(), f"bold {_STYLES[found.verdict]}")
         yield styled(Text.assemble(verdict, f"  {summary.headline(found)}"))
-        if page.exists():
+        if page and page.exists():
             yield styled(f"page: {page}", "dim")
 
     return Result(text(), asdict(found))

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import typer
 
 from haop.cli.dialogue import Terminal
-from haop.cli.opening import open_cluster
+from haop.cli.opening import open_cluster, open_file_stack
 from haop.cli.options import folder
 from haop.cli.output import outcome as screen
 from haop.cli.output import show
@@ -125,7 +125,13 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
 
     terminal = Terminal(yes)
     checks = Preflight(Kind.FILE, terminal)
-    with plan(open_cluster(ctx), request, folder(ctx), terminal) as planned:
+    if stack := open_file_stack(ctx):
+        from haop.cli.machine.stack import plan_file
+
+        planning = plan_file(ctx, stack, request, terminal)
+    else:
+        planning = plan(open_cluster(ctx), request, folder(ctx), terminal)
+    with planning as planned:
         planned.check(checks)
         lines = planned.lines()
         if request.dry_run:

@@ -57,14 +57,14 @@ def of_stack(client: docker.APIClient, project: str) -> list[Entry]:
             return [*client.containers(all=True, filters={"label": [f"{_COMPOSE}.project={project}", _ONE_OFF]})]
         listed = client.containers(all=True)
     members = []
-    for entry, details in inspected(client, _companions(listed, project)):
+    for entry, details in inspected(client, companions(listed, project)):
         if details["Name"] == project or not details["HostConfig"]["AutoRemove"]:
             labels = {f"{_COMPOSE}.project": project, f"{_COMPOSE}.service": details["Name"][1:], _ONE_OFF: "False"}
             members.append({**entry, "Labels": {**entry["Labels"], **labels}})
     return members
 
 
-def _companions(listed: Sequence[Entry], name: str) -> Iterator[Entry]:
+def companions(listed: Sequence[Entry], name: str) -> Iterator[Entry]:
     """Yield a container, and those without Compose that share a network of the user's with it, or have a link to it."""
 
     def networks_of(entry: Entry) -> set[str]:

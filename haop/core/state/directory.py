@@ -24,6 +24,7 @@ from haop.system.files import sync_folder
 _LOG = logging.getLogger(__name__)
 
 ROOT = Path("/var/lib/haop")  # it has the state directories of all clusters on this machine
+MACHINE = ROOT / "machine"  # It has the records of `haop protect --all`, and is no cluster's.
 
 
 def for_cluster(cluster_id: str) -> Path | None:

@@ -3,12 +3,11 @@
 import os
 import shlex
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from haop.clients.docker.daemon import Docker
-from haop.clients.docker.engine import connect, translate_errors
 from haop.clients.docker.listing import Entry
 from haop.core.operations.init import name_from
 from haop.core.project import location
@@ -16,11 +15,10 @@ from haop.diagnostics.inventory.problem import NO_ANSWER, Problem
 from haop.errors import HaopError, Refused
 from haop.model.settings import ARCHIVE
 from haop.steps.protect import plan
-from haop.steps.protect.client import ContainerClient, variable
+from haop.steps.protect.client import ContainerClient
+from haop.steps.protect.detection import is_server
 from haop.steps.protect.setup import ServerFacts
 from haop.system import privileges
-
-_PORT = 5432
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,12 +32,6 @@ class UnprotectedContainer:
     obstacle: Problem | None = NO_ANSWER
 
 
-def may_be_postgres(entry: Entry) -> bool:
-    """Return whether a listed container is worth an examination."""
-    has_port = any(each["PrivatePort"] == _PORT for each in entry["Ports"] or ())
-    return has_port or "postgres" in f"{entry['Image']} {entry['Command']}"
-
-
 def unexamined(entry: Entry) -> UnprotectedContainer:
     """Return what Docker's list says of a container."""
     folder = entry["Labels"].get("com.docker.compose.project.working_dir")
@@ -50,22 +42,10 @@ def examine(entry: Entry) -> Iterator[UnprotectedContainer | None]:
     """Yield the container with its command or obstacle; None if it is no server, or another user protects it."""
     found = unexamined(entry)
     try:
-        is_unprotected = _is_server(entry) and not _is_archived(entry)
+        is_unprotected = is_server(entry) and not _is_archived(entry)
         yield replace(found, command=_command(found), obstacle=None) if is_unprotected else None
     except (HaopError, OSError) as error:
         yield replace(found, obstacle=Problem.of(error))
-
-
-def _is_server(entry: Entry) -> bool:
-    """Return whether the container's command is the server, or has started one. Clients use the same images."""
-    with closing(connect()) as client, translate_errors("inspect the container"):
-        details = client.inspect_container(entry["Id"])
-        program, first = PurePosixPath(details["Path"]).name, next(iter(details["Args"] or ()), "")
-        if program == "docker-entrypoint.sh" and variable(details, "PGDATA"):
-            program = "postgres" if first.startswith("-") else PurePosixPath(first).name
-        if program == "postgres" or entry["State"] not in {"running", "paused"}:
-            return program == "postgres"
-        return any(row[-1].startswith("postgres: ") for row in client.top(entry["Id"])["Processes"] or ())
 
 
 def _command(listed: UnprotectedContainer) -> str:

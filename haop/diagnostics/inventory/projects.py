@@ -32,6 +32,7 @@ class Step(StrEnum):
     LOCAL = "local"
     FOLLOWER = "follower"
     HOSTS = "hosts"
+    FILES = "files"  # a stack of `haop protect --all` that has only snapshots
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,12 +9,14 @@ from haop.backup import choice, commands
 from haop.backup.changes import listing
 from haop.backup.choice import Target
 from haop.backup.files.choice import moment as shown_time
+from haop.backup.files.choice import time_without_database
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.protocol import DEPLOYED, NAME, Snapshot
 from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.restore.deployment import overview
+from haop.restore.deployment.application import Application
 from haop.restore.deployment.commits import MIGRATION_SECONDS
 from haop.restore.deployment.history import History, Step
 from haop.restore.deployment.moment import JUST_BEFORE, OWN_MIGRATION_SECONDS, Moment
@@ -51,7 +53,7 @@ class Destination:
     is_way_back: bool = False  # It is the state from before an earlier return.
 
 
-def before_last(cluster: Cluster, history: History, operator: Operator) -> Destination | None:
+def before_last(application: Application, history: History, operator: Operator) -> Destination | None:
     """Return the state before the last deployment; None if that is taken back. Asks if the moment is in doubt."""
     following, is_returned = None, False
     for step in history.steps():
@@ -66,17 +68,21 @@ def before_last(cluster: Cluster, history: History, operator: Operator) -> Desti
     if is_returned and history.returns.periods and history.present.version != step.after.version:
         return None
     history.pause()
-    deployment = overview.examine(cluster, step, following, operator)
+    deployment = overview.examine(application, step, following, operator)
     moment = _chosen(deployment, operator)
     title = f"{shown_time(moment.at)}, {moment.reason}"
     target = Target(time=datetime.fromtimestamp(moment.at, UTC))
     return _within(history, step, deployment, target=target, at=moment.at, title=title)
 
 
-def at_target(cluster: Cluster, history: History, target: Target, operator: Operator) -> Destination:
+def at_target(application: Application, history: History, target: Target, operator: Operator) -> Destination:
     """Return the state at a target. Between a deployment's start and its migration, that has the earlier version."""
     history.pause()
-    at, title = _time_and_title(cluster, target, operator)
+    if application.cluster:
+        at, title = _time_and_title(application.cluster, target, operator)
+    else:
+        at = time_without_database(history.snapshots, target)
+        title = shown_time(at)
     own = [snapshot for snapshot in history.snapshots if target.name and snapshot.tags.get(NAME) == target.name]
     if own and target.name in history.returns.points:
         return _exactly(own, target, at, title, history, is_way_back=True)
@@ -89,12 +95,12 @@ def at_target(cluster: Cluster, history: History, target: Target, operator: Oper
     history.pause()
     following = later.pop() if later else None
     if last and last.is_deployment and not own and at < last.created_at + MIGRATION_SECONDS:
-        deployment = overview.examine(cluster, last, following, operator)
+        deployment = overview.examine(application, last, following, operator)
         if precedes_migration(at, deployment.timing.started_at, deployment.migrated_at, is_last=not following):
             return _within(history, last, deployment, target=target, at=at, title=title)
     if following:
         examined = (
-            overview.examine(cluster, following, later[-1] if later else None, operator)
+            overview.examine(application, following, later[-1] if later else None, operator)
             if following.is_deployment
             else None
         )

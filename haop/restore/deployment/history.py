@@ -13,25 +13,18 @@ from haop.application.docker_record import service_of
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.stack import service_of as service_of_listed
 from haop.backup.files import choice, deployed, restore
-from haop.backup.files.feature import task_of
 from haop.backup.files.jobs import SharedContainer
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.protocol import VERSION, Snapshot
 from haop.backup.files.task import Task
 from haop.clients.docker.daemon import Docker
-from haop.core.cluster import Cluster
 from haop.errors import Refused
-from haop.model.hint import Hint
+from haop.restore.deployment.application import BY_HAND, Application
 from haop.restore.deployment.records import RETURNS, Returns
 from haop.system.progress import Progress
 
 _UPDATE_SECONDS = 300  # An updater replaces the services of one update one after the other.
-_BY_HAND = Hint(
-    "stop the application, but not the database; run haop restore cluster with a time before the deployment; put the "
-    "earlier images and files back; and start the application",
-    "restore",
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +55,7 @@ class History:
         # A snapshot of 0.6.0 has neither the images nor the containers, so no version can return from it.
         self.snapshots = [snapshot for snapshot in own if VERSION in snapshot.tags]
         if not self.snapshots:
-            raise Refused("no snapshot has the application's images and containers", hint=_BY_HAND)
+            raise Refused("no snapshot has the application's images and containers", hint=BY_HAND)
         self.present = _present(task, self.manifest(self.snapshots[-1]))
 
     def manifest(self, snapshot: Snapshot) -> Manifest:
@@ -95,14 +88,10 @@ class History:
 
 
 @contextmanager
-def opened(cluster: Cluster, progress: Progress) -> Iterator[History]:
-    """Yield the history of a cluster's application. Refuses a cluster whose deployments haop cannot take back."""
-    if cluster.project.spec.hosts:
-        raise Refused("over several hosts, haop cannot take a deployment back", hint=_BY_HAND)
-    if not (task := task_of(cluster)):
-        raise Refused("haop knows no deployments, because it does not back up the application's files", hint=_BY_HAND)
-    with closing(SharedContainer(task.repository, {})) as reader:
-        yield History(task, reader, RETURNS.read(cluster.project) or Returns(), progress)
+def opened(application: Application, progress: Progress) -> Iterator[History]:
+    """Yield the history of an application."""
+    with closing(SharedContainer(application.task.repository, {})) as reader:
+        yield History(application.task, reader, RETURNS.read(application.records) or Returns(), progress)
 
 
 def between(earlier: Sequence[Snapshot], later: Snapshot, before: Manifest, after: Manifest, returns: Returns) -> Step:

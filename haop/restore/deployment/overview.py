@@ -10,10 +10,10 @@ from haop.backup.files.choice import moment as shown_time
 from haop.backup.files.records import STARTS
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
-from haop.core.cluster import Cluster
 from haop.model.application_report import Image
 from haop.model.hint import Hint
 from haop.restore.deployment import commits, history, moment
+from haop.restore.deployment.application import Application
 from haop.restore.deployment.commits import MIGRATION_SECONDS
 from haop.restore.deployment.history import Step
 from haop.restore.deployment.moment import Moment, Timing
@@ -55,17 +55,23 @@ class Deployment:
             yield f"the folder {before.folder} to {after.folder}"
 
 
-def find(cluster: Cluster, count: int, progress: Progress) -> list[Deployment]:
+def find(application: Application, count: int, progress: Progress) -> list[Deployment]:
     """Return the last deployments, the oldest first."""
-    with history.opened(cluster, progress) as versions:
+    with history.opened(application, progress) as versions:
         steps = [*islice((step for step in versions.steps() if step.is_deployment), count)][::-1]
-    return [examine(cluster, step, following, progress) for step, following in zip_longest(steps, steps[1:])]
+    return [examine(application, step, following, progress) for step, following in zip_longest(steps, steps[1:])]
 
 
-def examine(cluster: Cluster, step: Step, following: Step | None, progress: Progress) -> Deployment:
+def examine(application: Application, step: Step, following: Step | None, progress: Progress) -> Deployment:
     """Read the WAL around a step, until the version of the following one has first run."""
-    starts = STARTS.read_if_intact(cluster.project) or ()
+    starts = STARTS.read_if_intact(application.records) or ()
     timing = moment.timing(step, starts, _built_at(step))
+    if not (cluster := application.cluster):  # Without WAL, a one-off container of the new image may have migrated.
+        timing = moment.with_one_off(timing, ())
+        first = Moment(timing.first_at, "when the new version first ran")
+        return Deployment(
+            step=step, timing=timing, moments=[first], migrated_at=None, earlier_changes=(), is_wal_complete=False
+        )
     until = timing.started_at + MIGRATION_SECONDS
     if following:
         until = min((until, following.created_at, *moment.timing(following, starts, 0).one_offs))

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from haop.application.mount_limits import is_in
-from haop.application.stack_record import stack_of
 from haop.backup.files import mounts
 from haop.backup.files.choice import Choice, dump_ages
 from haop.backup.files.choice import moment as shown_time
@@ -12,13 +11,13 @@ from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.replacement import Surroundings
 from haop.backup.files.task import Task
-from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.text import abridged_list, counted, elapsed_seconds
 from haop.restore import cluster as whole
 from haop.restore.checks import snapshot
 from haop.restore.deployment import commits, containers, destination, files, history, overview, sharing
+from haop.restore.deployment.application import Application
 from haop.restore.deployment.commits import Loss
 from haop.restore.deployment.destination import Destination
 from haop.restore.deployment.files import FileReturn
@@ -51,8 +50,12 @@ class Plan:
     files: FileReturn
     loss: Loss
     link: tuple[str, str] | None
-    database: whole.Plan | None = None  # None: every row stays.
+    database: whole.Plan | None = None  # None: every row stays, or the stack has only snapshots.
     replaces_changed: bool = False  # The operator has agreed to replace the files that were changed since.
+
+    @property
+    def replaces_data(self) -> bool:
+        return not self.request.keeps_data
 
     @property
     def key(self) -> str:
@@ -61,7 +64,7 @@ class Plan:
 
     @property
     def summary(self) -> str:
-        what = "the application" if self.database else "the application's images and folder"
+        what = "the application" if self.replaces_data else "the application's images and folder"
         return f"{what} as of {self.destination.title}"
 
     @property
@@ -74,7 +77,7 @@ class Plan:
     @property
     def discards(self) -> bool:
         """Whether later work may be lost, so that --yes needs a target."""
-        return bool(self.database) and not (self.loss.is_none and not self.files.differences.databases)
+        return self.replaces_data and not (self.loss.is_none and not self.files.differences.databases)
 
     def lines(self) -> list[str]:
         """Return the plan for the operator."""
@@ -98,12 +101,13 @@ class Plan:
 
     def _of_database(self) -> Iterator[str]:
         loss, deployment = self.loss, self.destination.deployment
-        if self.has_other_password:
+        if self.has_other_password and self.task.stack.databases:
             yield "a password has changed since; the application's role gets that of the earlier containers"
         for at in (at for at in (deployment.earlier_changes if deployment else ()) if at < self.destination.at):
             yield f"the change of the schema at {shown_time(at)} stays; to take it back too, name an earlier time"
-        if not self.database:
+        if not self.replaces_data:
             yield "the rows and the uploads stay as they are"
+        if not self.database:
             return
         yield f"the database goes back to its {self.database.recovery.choice.reached}; the sequences keep their values"
         if loss.migration_commits:
@@ -122,7 +126,7 @@ class Plan:
     def _of_files(self) -> Iterator[str]:
         manifest, sources, differing = self.destination.manifest, self.destination.sources, self.files.differences
         for mount in manifest.mounts:
-            if mount.is_data and not self.database:
+            if mount.is_data and not self.replaces_data:
                 continue
             source = sources.code if mount.path in self.files.comparison.mounted else sources.folder
             if mount.is_data or mount.path in self.files.comparison.of_servers:
@@ -141,14 +145,14 @@ class Plan:
         if keys := files.changed_keys(self.files, self.present):
             yield f"  these keys of .env change: {', '.join(keys)}"
         yield from dict.fromkeys(f"  {line}" for path in differing.databases for line in dump_ages(manifest, path))
-        if self.database:
+        if self.replaces_data:
             yield "  uploads that are younger than their snapshot stay as they are now, also if they were converted"
 
     def _of_procedure(self) -> Iterator[str]:
         yield "take a restore point with a snapshot first; the application stops only for the swap"
         if self.discards and not self.request.target:
             yield f"to do this without a question: {overview.command(self.destination.at)} --yes"
-        if self.database and self.can_keep_data:
+        if self.replaces_data and self.can_keep_data:
             yield f"no table's definition has changed, so every row can stay: {_KEEP_DATA}"
 
     @property
@@ -164,20 +168,21 @@ class Plan:
         return containers.has_other_password(self.destination.manifest, self.present)
 
 
-def make(cluster: Cluster, request: DeploymentRequest, checks: Preflight, operator: Operator) -> Plan | Done:
+def make(application: Application, request: DeploymentRequest, checks: Preflight, operator: Operator) -> Plan | Done:
     """Plan a return, unless that is done. Raises `Refused`."""
-    with history.opened(cluster, operator) as versions:
+    cluster = application.cluster
+    with history.opened(application, operator) as versions:
         if request.target:
-            chosen: Destination | None = destination.at_target(cluster, versions, request.target, operator)
+            chosen: Destination | None = destination.at_target(application, versions, request.target, operator)
         else:
-            chosen = destination.before_last(cluster, versions, operator)
+            chosen = destination.before_last(application, versions, operator)
     task, present, returns = versions.task, versions.present, versions.returns
     started = replace(present, running=returns.running)
     if not chosen:
         return Done(f"the last deployment is taken back already; {destination.LIST}", started)
     manifest = chosen.manifest
     _require_same_place(task, chosen, present)
-    today, stack = task.latest(task.status.read()), stack_of(cluster.project) or task.stack
+    today, stack = task.latest(task.status.read()), application.stack
     around = Surroundings.of(mounts.as_deployed(stack, Layout.of(today)), task.archive, today)
     planned = Plan(
         request=request,
@@ -187,20 +192,23 @@ def make(cluster: Cluster, request: DeploymentRequest, checks: Preflight, operat
         present=present,
         link=files.link_to_release(manifest),
         files=files.compare(task.repository, chosen, around, operator, only_code=request.keeps_data),
-        loss=commits.loss_since(cluster, chosen.at, operator, has_migration=bool(chosen.deployment)),
+        loss=commits.loss_since(cluster, chosen.at, operator, has_migration=bool(chosen.deployment))
+        if cluster
+        else Loss(),
     )
     differing = planned.files.differences
     has_same_code = present.version == manifest.version and not (differing.code or differing.new_code)
     if returns.destination == planned.key and has_same_code and (request.keeps_data or not planned.loss.has_migrated):
         return Done(f"the application is back at {chosen.title} already", started)
     sharing.require_own_files(planned.files, around)
-    if planned.has_other_password or not request.keeps_data:
+    if cluster and (planned.has_other_password or not request.keeps_data):
         sharing.require_own_database(cluster, around.stack)
     choice = Choice(chosen.sources.data, until=chosen.at)
     checks.run(Check.SNAPSHOT, lambda: () if request.keeps_data else snapshot.of_whole(choice, manifest))
     checks.run(Check.DEPLOYMENT, lambda: _kept_migration(chosen))
     if request.keeps_data:
         _check_schema(planned, checks)
+    if request.keeps_data or not cluster:
         return planned
     source = Source(target=chosen.target, accept_loss=request.accept_loss)
     database = whole.plan(cluster, ClusterRequest(source=source, keeps_sequences=False), checks, operator)
@@ -219,7 +227,7 @@ def agreed(planned: Plan, name: str, operator: Operator) -> Plan:
     is_asked = operator.can_answer and not operator.assumes_yes
     if (
         is_asked
-        and planned.database
+        and planned.replaces_data
         and planned.can_keep_data
         and operator.agrees("Keep every row and upload, and take back only the images and the folder?")
     ):

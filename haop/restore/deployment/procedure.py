@@ -12,12 +12,10 @@ from dataclasses import replace
 from haop.application import override_file
 from haop.application.mount_limits import is_in
 from haop.application.stack import service_of
-from haop.application.stack_record import stack_of
 from haop.backup import commands
 from haop.backup.files import path_users
 from haop.backup.files.commands import in_turn
-from haop.backup.files.feature import ClusterBackups, task_of
-from haop.backup.files.task import Report, Task
+from haop.backup.files.task import Report
 from haop.backup.repository import History
 from haop.clients.docker import other_project
 from haop.clients.postgres import roles
@@ -32,6 +30,7 @@ from haop.restore import cluster as whole
 from haop.restore import install, old_data, sequences
 from haop.restore.access import clients, passwords, trial
 from haop.restore.deployment import commits, containers, files, overview
+from haop.restore.deployment.application import Application
 from haop.restore.deployment.plan import Plan, listed
 from haop.restore.deployment.records import BEGUN_RETURN, RETURNS, BegunReturn, Returns
 from haop.restore.outcome import Check, RestoreOutcome
@@ -45,18 +44,18 @@ _REPEAT = Hint("correct that; then, to complete the return: haop restore deploym
 _MOST_RETURNS = 50
 
 
-def run(cluster: Cluster, plan: Plan, checks: Preflight, operator: Operator) -> RestoreOutcome:
+def run(application: Application, plan: Plan, checks: Preflight, operator: Operator) -> RestoreOutcome:
     """Carry out a plan to which the operator has agreed."""
     checks.acknowledge()
-    returning = Return(cluster, plan.task, _record(plan), checks, operator)
-    restoring = whole.ClusterRestore(cluster, plan.database, checks, operator) if plan.database else None
+    cluster, returning = application.cluster, Return(application, _record(plan), checks, operator)
+    restoring = whole.ClusterRestore(cluster, plan.database, checks, operator) if cluster and plan.database else None
     with on_interrupt(operator.caution, lambda: returning.interrupted), returning.cancelled_on_error(restoring):
         returning.save()
         containers.stage(plan.task.repository, returning.begun.manifest, operator)
         _stage_files(plan, checks, operator)
         with ExitStack() as swap:
             databases = list[str]()
-            if restoring and plan.database:
+            if cluster and restoring and plan.database:
                 swap.enter_context(restoring.staged())
                 databases = _stage_sequences(cluster, plan.database, checks, operator)
                 restoring.prepare()
@@ -67,30 +66,28 @@ def run(cluster: Cluster, plan: Plan, checks: Preflight, operator: Operator) -> 
                 checks.due_passwords = {}  # The earlier containers decide the passwords.
                 restoring.activate()
             returning.swap()
-            if not restoring or cluster.project.spec.container:  # The database runs.
+            if not (cluster and restoring) or cluster.project.spec.container:  # The database runs.
                 returning.start()
             if restoring:  # The application must not wait for the standbys' clones.
                 restoring.start(operator.consent, on_writable=lambda _: returning.start())
                 returning.start()
-    if restoring and plan.database:
+    if cluster and restoring and plan.database:
         install.report_remarks(plan.database.recovery, checks, operator, shown=plan.database.recovery.remarks)
         if removal := old_data.removal(cluster, plan.database.node, restoring.moved):
             checks.note(removal)
     return returning.finish(plan.present.folder)
 
 
-def go_on(cluster: Cluster, begun: BegunReturn, checks: Preflight, operator: Operator) -> RestoreOutcome | None:
+def go_on(application: Application, begun: BegunReturn, checks: Preflight, operator: Operator) -> RestoreOutcome | None:
     """Complete a return that was interrupted, or else cancel it and return None."""
-    if not (task := task_of(cluster)):
-        raise Refused("the backup of the files was turned off during a return", hint="turn it on; then repeat this")
-    returning = Return(cluster, task, begun, checks, operator)
+    cluster, returning = application.cluster, Return(application, begun, checks, operator)
     if not begun.swapping_since:
         returning.cancel()
         return None
-    if not begun.keeps_data:
+    if cluster and not begun.keeps_data:
         if replacement.pending(cluster.project) or not cluster.engine.observe().primary:
             up.up(cluster, operator)
-        if not returning.has_restored_database():
+        if not _has_restored_database(cluster, begun):
             returning.cancel()
             return None
     # It may have migrated the restored database, as after a reboot, or be the owner's next deployment.
@@ -99,7 +96,7 @@ def go_on(cluster: Cluster, begun: BegunReturn, checks: Preflight, operator: Ope
         returning.cancel()
         return None
     operator.caution(f"an earlier call has begun to restore {begun.summary}; that is completed")
-    containers.stage(task.repository, begun.manifest, operator)  # A prune may have removed an image since.
+    containers.stage(application.task.repository, begun.manifest, operator)  # A prune may have removed an image since.
     with (
         on_interrupt(operator.caution, lambda: returning.interrupted),
         returning.cancelled_on_error(None),
@@ -113,8 +110,9 @@ def go_on(cluster: Cluster, begun: BegunReturn, checks: Preflight, operator: Ope
 class Return:
     """The steps of one return, each of which records its progress."""
 
-    def __init__(self, cluster: Cluster, task: Task, begun: BegunReturn, checks: Preflight, operator: Operator) -> None:
-        self._cluster, self._task, self._checks, self._operator = cluster, task, checks, operator
+    def __init__(self, application: Application, begun: BegunReturn, checks: Preflight, operator: Operator) -> None:
+        self._application, self._checks, self._operator = application, checks, operator
+        self._cluster, self._task, self._records = application.cluster, application.task, application.records
         self.begun = begun
         self._is_started = self._is_cancelled = False
         self._unsaved: Collection[str] = ()  # The problems of the point's last snapshot.
@@ -155,7 +153,8 @@ class Return:
     def save(self) -> None:
         """Take the restore point that leads back, with its snapshot."""
         self._write(self.begun)
-        commands.create_restore_point(self._cluster, self.begun.point)
+        if self._cluster:
+            commands.create_restore_point(self._cluster, self.begun.point)
         with self._operator.step("save the present state") as report, in_turn(self._task, report):
             self._take_snapshot(report)
 
@@ -163,7 +162,7 @@ class Return:
         """Stop the application, and add what it has written since `save` to the restore point."""
         manifest, differing = self.begun.manifest, plan.files.differences
         services = {*plan.present.service_versions}
-        if not plan.database:
+        if not plan.replaces_data:
             changed = filter(plan.files.changes, plan.files.places)
             services = {
                 *containers.to_replace(manifest, plan.present),
@@ -182,9 +181,9 @@ class Return:
             with self._operator.step("save the files of the stopped databases") as report:
                 self._take_snapshot(report)
         for problem in self._unsaved:
-            record = self._checks.unknown if plan.database else self._checks.note
+            record = self._checks.unknown if plan.replaces_data else self._checks.note
             record(f"the restore point may lack a part of the later state: {problem}")
-        if plan.database and not (plan.discards or plan.request.target):
+        if self._cluster and plan.database and not (plan.discards or plan.request.target):
             at = plan.destination.at
             if not commits.loss_since(self._cluster, at, self._operator, has_migration=True).is_none:
                 hint = "to lose them: " + overview.command(at) + " --yes"
@@ -192,6 +191,9 @@ class Return:
 
     def begin_swap(self, databases: Collection[str]) -> None:
         """Move the restore point behind the last commit, and record the sequences of these databases."""
+        if not self._cluster:
+            self._write(replace(self.begun, swapping_since=time.time()))
+            return
         if not (primary := self._cluster.engine.observe().primary):
             raise NoPrimary("no primary", hint="haop status")
         lsn = commands.create_restore_point(self._cluster, self.begun.point)
@@ -217,8 +219,8 @@ class Return:
                 checks.missing(f"the earlier files of {name} were deleted before they were in place", hint)
             if begun.link:
                 files.turn_link(*begun.link)
-            stack = stack_of(self._cluster.project)
-            if stack and stack.override and is_in(stack.override.file, begun.manifest.project["folder"]):
+            stack = self._application.stack
+            if stack.override and is_in(stack.override.file, begun.manifest.project["folder"]):
                 override_file.write(stack.override)  # An earlier file may start a second server on the node's data.
             self._write(replace(begun, has_files=True))
         containers.replace(begun.manifest, self._operator)
@@ -227,9 +229,10 @@ class Return:
         """Start the application once, on a database that issues no id twice and takes the application's password."""
         if self._is_started:
             return
-        sequences.advance(self._cluster, self.begun.sequences)
-        for role in _fit_passwords(self._cluster) if self.begun.sets_passwords else ():
-            self._checks.note(f"the role {role} has got the password of the earlier containers")
+        if self._cluster:
+            sequences.advance(self._cluster, self.begun.sequences)
+            for role in _fit_passwords(self._cluster) if self.begun.sets_passwords else ():
+                self._checks.note(f"the role {role} has got the password of the earlier containers")
         self._is_started = True
         try:
             containers.start(self.begun.manifest, self._operator)
@@ -238,11 +241,11 @@ class Return:
 
     def finish(self, later_folder: str) -> RestoreOutcome:
         """Record the return, clean up, and observe the application."""
-        begun, checks, operator, project = self.begun, self._checks, self._operator, self._cluster.project
-        earlier = RETURNS.read_if_intact(project) or Returns()
+        begun, checks, operator, cluster = self.begun, self._checks, self._operator, self._cluster
+        earlier = RETURNS.read_if_intact(self._records) or Returns()
         period = (begun.swapping_since, time.time())
         RETURNS.write(
-            project,
+            self._records,
             Returns(
                 periods=(*earlier.periods[-_MOST_RETURNS:], period),
                 points=(*earlier.points[-_MOST_RETURNS:], begun.point),
@@ -253,11 +256,13 @@ class Return:
         )
         with tolerated("staged files may be left in folders named .haop-restore"):
             files.discard(self._task.repository, begun.tops, operator)
-        audit.record(project, "restore deployment", begun.summary)
-        BEGUN_RETURN.remove(project)
+        if cluster:
+            audit.record(cluster.project, "restore deployment", begun.summary)
+        BEGUN_RETURN.remove(self._records)
         with on_interrupt(operator.caution, lambda: f"the return is complete, but not verified; {self.way_back}"):
             containers.verify(begun.manifest, checks, operator)
-            checks.run(Check.LOGIN, lambda: trial.of_application(self._cluster, operator))
+            if cluster:
+                checks.run(Check.LOGIN, lambda: trial.of_application(cluster, operator))
         checks.run(Check.DEPLOYMENT, lambda: containers.threats(begun.manifest, begun.bad_images, later_folder))
         # Without this snapshot, a deployment that follows at once would seem to have replaced the later version.
         with (
@@ -265,8 +270,8 @@ class Return:
             operator.step("the return is complete; take a new snapshot") as report,
             in_turn(self._task, report),
         ):
-            self._task.take_snapshot([ClusterBackups(self._cluster)], report)
-        if not begun.keeps_data:
+            self._task.take_snapshot(self._application.databases, report)
+        if cluster and not begun.keeps_data:
             rows = Hint(f'haop restore rows TABLE --where "CONDITION" --to-name {begun.point}', "restore")
             checks.note("the later rows stay in the backups", "to get some back: " + rows)
         checks.note(f"the restore point {begun.point} has what this command has replaced", self.way_back)
@@ -274,34 +279,22 @@ class Return:
 
     def cancel(self) -> None:
         """Start the containers that were stopped, and delete what is staged."""
-        begun, project = self.begun, self._cluster.project
+        begun = self.begun
         if begun.stopped:
             with self._operator.step("start the application again"):
                 path_users.start(self._task.stack.project.name, begun.stopped)
         files.discard(self._task.repository, begun.tops, self._operator)
-        if not begun.keeps_data:
+        if self._cluster and not begun.keeps_data:
             up.up(self._cluster, self._operator)  # That deletes the recovered data.
-        if begun.position:  # Its second snapshot may be one of a stopped application.
-            earlier = RETURNS.read_if_intact(project) or Returns()
-            RETURNS.write(project, replace(earlier, points=(*earlier.points, begun.point)))
-        BEGUN_RETURN.remove(project)
+        if begun.swapping_since:  # Its second snapshot may be one of a stopped application.
+            earlier = RETURNS.read_if_intact(self._records) or Returns()
+            RETURNS.write(self._records, replace(earlier, points=(*earlier.points, begun.point)))
+        BEGUN_RETURN.remove(self._records)
         self._is_cancelled = True
-
-    def has_restored_database(self) -> bool:
-        """Return whether the primary's history lacks the restore point, which was the end of the later data."""
-        timeline, _, lsn = self.begun.position.partition(":")
-        if not (primary := self._cluster.engine.observe().primary):
-            raise NoPrimary("no primary", hint="haop status")
-        if (present := primary.server.timeline) == int(timeline):
-            return False
-        with sessions.on_primary(self._cluster) as session:
-            ((text,),) = session.execute("SELECT pg_read_file(%s)", [f"pg_wal/{present:08X}.history"]).fetchall()
-        history = History.parse(present, text.splitlines())
-        return not (history and history.has(int(timeline), Lsn.parse(lsn)))
 
     def _take_snapshot(self, report: Report) -> None:
         began = time.time()
-        taken = self._task.take_snapshot([ClusterBackups(self._cluster)], report, name=self.begun.point)
+        taken = self._task.take_snapshot(self._application.databases, report, name=self.begun.point)
         self._write(replace(self.begun, saved_at=taken.began or began))
         self._unsaved = taken.problems
 
@@ -313,7 +306,20 @@ class Return:
 
     def _write(self, begun: BegunReturn) -> None:
         self.begun = begun
-        BEGUN_RETURN.write(self._cluster.project, begun)
+        BEGUN_RETURN.write(self._records, begun)
+
+
+def _has_restored_database(cluster: Cluster, begun: BegunReturn) -> bool:
+    """Return whether the primary's history lacks the restore point, which was the end of the later data."""
+    timeline, _, lsn = begun.position.partition(":")
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary", hint="haop status")
+    if (present := primary.server.timeline) == int(timeline):
+        return False
+    with sessions.on_primary(cluster) as session:
+        ((text,),) = session.execute("SELECT pg_read_file(%s)", [f"pg_wal/{present:08X}.history"]).fetchall()
+    history = History.parse(present, text.splitlines())
+    return not (history and history.has(int(timeline), Lsn.parse(lsn)))
 
 
 def _record(plan: Plan) -> BegunReturn:
@@ -325,7 +331,7 @@ def _record(plan: Plan) -> BegunReturn:
         summary=plan.summary,
         destination=plan.key,
         manifest=replace(earlier, running=tuple(sorted(services & {*earlier.running, *now} or services))),
-        keeps_data=not plan.database,
+        keeps_data=plan.request.keeps_data,
         sets_passwords=bool(plan.database) or plan.has_other_password,
         point=f"before-return-{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}",
         tops=plan.files.tops,

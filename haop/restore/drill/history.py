@@ -3,6 +3,7 @@
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 from haop.backup.records import OffsiteDrill
@@ -21,30 +22,30 @@ _IN_ETCD = timedelta(days=400)
 
 def save(project: Project, report: OffsiteReport) -> None:
     """Store a report and its page; and its verdict, if it has one, for the status and the alerts."""
-    digest = store_digest(project)
-
-    def result(last: OffsiteDrill | None) -> OffsiteDrill:
-        earlier = last.failures if last and last.store == digest else 0
-        return OffsiteDrill(
-            id=report.id,
-            at=datetime.fromisoformat(report.at).timestamp(),
-            store=digest,
-            is_restored=report.method == "restore",
-            problems=report.problems,
-            lacks=report.lacks,
-            failures=earlier + 1 if report.problems else 0,
-        )
-
     with tolerated("the drill's report was not stored", OSError):
         _write(project, report)
     if report.verdict != "inconclusive":
-        LastDrill.of(project).change(result)
+        LastDrill.of(project).change(partial(result, report, store_digest(project)))
         FRUITLESS_DOWNLOADS.remove(project)
     if project.spec.hosts:
         oldest = f"{SYSTEM_CLOCK.now() - _IN_ETCD:%Y%m%d}"
         with tolerated("the other operators do not get the drill's report"):
             documents = {report.id: asdict(report)}
             client.append_journal(client.members(project.spec), project.tls, _prefix(project), documents, oldest)
+
+
+def result(report: OffsiteReport, digest: str, last: OffsiteDrill | None) -> OffsiteDrill:
+    """Return what a report with a verdict says of the store with this digest. Pure."""
+    earlier = last.failures if last and last.store == digest else 0
+    return OffsiteDrill(
+        id=report.id,
+        at=datetime.fromisoformat(report.at).timestamp(),
+        store=digest,
+        is_restored=report.method == "restore",
+        problems=report.problems,
+        lacks=report.lacks,
+        failures=earlier + 1 if report.problems else 0,
+    )
 
 
 def reports(project: Project) -> list[OffsiteReport]:

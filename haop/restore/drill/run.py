@@ -3,7 +3,7 @@
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
 from haop.backup import repository
@@ -27,14 +27,14 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
 from haop.restore.checks import room
-from haop.restore.drill import database, files, history, production, store
+from haop.restore.drill import database, history, production, store
 from haop.restore.drill.production import Catalog, Primary
 from haop.restore.drill.records import FRUITLESS_DOWNLOADS, OPERATOR_LOCK, Downloads, OffsiteReport
 from haop.restore.drill.scratch import Halted, NoRoom, Processes, Scratch
+from haop.restore.drill.snapshot import SnapshotCheck
 from haop.restore.drill.store import SandboxStore
 from haop.restore.machine import files as machine_files
 from haop.restore.machine import stored
-from haop.restore.machine.emptied_mounts import StoredFiles
 from haop.restore.machine.stored import StoredProject
 from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
@@ -44,8 +44,6 @@ from haop.system.tolerance import tolerated
 if TYPE_CHECKING:
     from haop.system.dialogue import Operator
 
-_CACHE_BYTES = 2**30  # for restic's cache, which has no content of any file
-_DEPLOYMENT_SECONDS = 300
 _LONGEST_PROBLEM = 1000  # rclone names the cause last, after a long URL
 _PROVES_LESS = "so the objects were only verified as a stream. That proves less: nothing was restored"
 
@@ -307,49 +305,9 @@ class _Steps:
         snapshots = FileRepository.in_store(spec.name, cluster_id, access.offsite, access.variables)
         with self._reporting("the files cannot be restored: "):
             chosen = machine_files.choose(snapshots, found, Source(), self._progress)
-            self.report.snapshot_age_seconds = max(0.0, time.time() - chosen.chosen.snapshot.began)
-            free, total = reader.sandbox.disk()
-            try:
-                self._read_files(chosen, task, room.reserve(total) if free > room.reserve(total) + _CACHE_BYTES else 0)
-            except NoRoom:
-                self._read_files(chosen, task, 0)
-            if task and chosen.manifest.dumps:
-                self._load_dumps(chosen, free - room.reserve(total))
-
-    def _load_dumps(self, chosen: StoredFiles, free: int) -> None:
-        try:
-            with self._progress.step("load the dumps") as report:
-                for problem in files.load_dumps(self._scratch, chosen, free, report):
-                    self.report.problems += (problem,)
-        except NoRoom as error:
-            self.report.method, self.report.caveat = "stream", f"{error}, so it was only verified as a stream"
-
-    def _read_files(self, chosen: StoredFiles, task: Task | None, reserve: int) -> None:
-        report, began = self.report, time.monotonic()
-        with self._progress.step("read the application's files"):
-            read = files.read(self._scratch, chosen, reserve)
-        if read.damage:  # only then does `haop backup --full` repair them
-            StatusStore.of(self._project).update(lambda status: replace(status, damage=read.damage))
-            raise HaopError(f"their snapshots are damaged: {read.damage}")
-        read_at = time.monotonic()
-        if task:
-            with self._progress.step("compare the snapshot with the containers"):
-                outcome = files.compare(self._scratch, chosen, task, reserve)
-            if self._occasion.is_scheduled and outcome.problems and _is_being_deployed(task, chosen):
-                raise Halted("the application is being deployed")
-            report.files, report.sampled_files = outcome.files, outcome.sampled
-            report.problems += outcome.problems
-            report.lacks += outcome.lacks
-        report.read_bytes += read.bytes
-        if report.restore_seconds is not None and report.check_seconds is not None:
-            report.restore_seconds += read_at - began
-            report.check_seconds += time.monotonic() - read_at
-
-
-def _is_being_deployed(task: Task, chosen: StoredFiles) -> bool:
-    """Return whether the snapshot lacks a container that is so new that its own snapshot may still be under way."""
-    later = files.created_since(chosen.manifest, task.containers())
-    return any(0 <= time.time() - each["Created"] < _DEPLOYMENT_SECONDS for each in later)
+            status = StatusStore.of(self._project)
+            check = SnapshotCheck(self.report, self._scratch, chosen, status, self._progress)
+            check.run(task, reader.sandbox.disk(), is_scheduled=self._occasion.is_scheduled)
 
 
 def _other_configuration(found: StoredProject, project: Project) -> str | None:

@@ -9,8 +9,8 @@ import threading
 from dataclasses import replace
 from pathlib import Path
 
+from haop.backup import queue
 from haop.backup.files.feature import task_of
-from haop.backup.files.task import Task, versions
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.core.cluster import Cluster
 from haop.core.project import load_for_guard
@@ -25,22 +25,16 @@ def run_if_due(cluster: Cluster) -> OffsiteReport | None:
     project = cluster.project
     if not schedule.is_due_for(project):
         return None
-    if (task := task_of(cluster)) and awaits_snapshot(task):
+    if (task := task_of(cluster)) and task.awaits_snapshot():
         return None
     last = LastDrill.of(project).load()
     is_first = not last or last.store != store_digest(project)
     try:
         occasion = run.Occasion(is_scheduled=True, awaits_upload=is_first)
-        return run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS)
+        with queue.turn() as is_free:
+            return run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS) if is_free else None
     except run.NotUploaded:
         return None
-
-
-def awaits_snapshot(task: Task) -> bool:
-    """Return whether the drill would find what the next snapshot mends. After a failed job none may come."""
-    status = task.status.read()
-    is_current = status.selection == task.digest and versions(task.containers()).items() <= status.versions.items()
-    return not (status.problems or (status.taken_at and is_current))
 
 
 def _exit_with_input() -> None:

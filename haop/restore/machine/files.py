@@ -9,6 +9,7 @@ from haop.application import compose_project, mount_limits
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, ComposeLocation
+from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup import defaults
 from haop.backup.choice import Target
@@ -17,6 +18,7 @@ from haop.backup.files import choice, restore, setup
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.restore import Place
+from haop.backup.files.status import StatusStore
 from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
 from haop.backup.store.client import StoreClient
@@ -192,7 +194,7 @@ def expect_later(project: Project, stored: StoredProject, source: Source, operat
     """
     with tolerated("haop cannot tell whether this machine lacks files of the last snapshot", HaopError, OSError):
         if left_out := find(stored, source, operator):
-            setup.expect(project, left_out.manifest, left_out.chosen.snapshot.ended)
+            setup.expect(StatusStore.of(project), left_out.manifest, left_out.chosen.snapshot.ended)
 
 
 def choose(repository: FileRepository, stored: StoredProject, source: Source, progress: Progress) -> StoredFiles:
@@ -216,10 +218,16 @@ def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FileRestore:
     name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
     site, project = ComposeLocation(folder, name), ComposeProject(name=name, folder=folder, files=())
     limits = mount_limits.detect_limits(root, spec, project, data=_data_directory(manifest, spec), repositories=())
-    limits, places = replace(limits, is_for_snapshots=True), restore.places(manifest, site)
+    return plan_within(stored, site, limits)
+
+
+def plan_within(stored: StoredFiles, site: ComposeLocation, limits: MountLimits) -> FileRestore:
+    """Return the plan for a site, without the places that this machine's limits close."""
+    limits, places = replace(limits, is_for_snapshots=True), restore.places(stored.manifest, site)
     declined = {each.location: why for each in places if (why := limits.why_not(each.location))}
-    if why := declined.get(os.path.realpath(folder)):
-        raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")
+    if why := declined.get(os.path.realpath(site.folder)):
+        problem = f"the application's folder cannot be {site.folder}: that is {why}"
+        raise Refused(problem, hint="restore in a new folder")
     allowed = [each for each in places if each.location not in declined]
     return FileRestore(stored=stored, site=site, places=allowed, declined=declined)
 

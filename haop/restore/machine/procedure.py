@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.application import exposure
+from haop.backup.files.protocol import MOVED
 from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster, command_lock
 from haop.core.operations.status import Assessment
@@ -38,6 +39,7 @@ _IDS = {
     True: f"before the database starts, {sequences.SKIPPED}",
     False: "new rows may get the ids of lost rows",
 }
+_MOVED = "the backup of a planned move lacks no row, so no ids are skipped"
 _ASK_PRODUCTION = "Does this machine replace production? For a rehearsal, answer no."
 _ASK_START = "Start the application at the end? It may send real mail, and run its jobs."
 _ASK_SKIP = "Skip ids ahead, so that no new row gets the id of a lost one?"
@@ -54,11 +56,22 @@ class Chosen:
     project: Plan | None  # None: an earlier call has written the project
     files: FileRestore | None  # None: only the database comes back
 
+    @property
+    def is_moved(self) -> bool:
+        """Whether this is the latest state of a planned move, which lacks no row."""
+        return bool(self.files and self.files.stored.is_latest and MOVED in self.files.stored.chosen.snapshot.tags)
+
+    @property
+    def skips_ids(self) -> bool | None:
+        """None: the operator is asked."""
+        return False if self.is_moved and self.request.skips_ids is None else self.request.skips_ids
+
     def lines(self) -> Sequence[str]:
         """Return the plan for the operator."""
         if not self.project:
             return [f"go on with the restore of {self.stored.target} in {self.root}"]
-        lines = [*self.project.lines(), *(self.files.lines() if self.files else ()), _IDS[self.request.skips_ids]]
+        lines = [*self.project.lines(), *(self.files.lines() if self.files else ())]
+        lines.append(_MOVED if self.is_moved and not self.skips_ids else _IDS[self.skips_ids])
         if self.files and self.stored.files:
             lines.append(_START[self.request.is_production])
         return lines if self.request.is_production else [*lines, _REHEARSAL]
@@ -150,7 +163,7 @@ def _ask(chosen: Chosen, checks: Preflight, operator: Operator) -> _Answers:
     operator.confirm("Restore it on this machine?")
     checks.acknowledge()
     is_production = request.is_production or bool(chosen.project and may_ask and operator.allows(_ASK_PRODUCTION))
-    skips_ids = operator.agrees(_ASK_SKIP) if request.skips_ids is None else request.skips_ids
+    skips_ids = operator.agrees(_ASK_SKIP) if chosen.skips_ids is None else chosen.skips_ids
     can_start = bool(chosen.files and chosen.stored.files)
     starts = request.is_production or (can_start and may_ask and operator.allows(_ASK_START))
     return _Answers(is_production, skips_ids, starts)
@@ -201,7 +214,7 @@ def _activate_database(
     if stored.is_chosen:
         source = replace(source, lineage=stored.lineage.name)
     has_stored_config_changed = not begun.is_new_cluster and begun.digest != applied.digest(stored.files)
-    request = NodesRequest(source=source, skips_ids=skips_ids, is_for_store=True)
+    request = NodesRequest(source=source, skips_ids=skips_ids, lacks_no_row=chosen.is_moved, is_for_store=True)
     data = nodes.activate(cluster, request, checks, operator, compares_config=has_stored_config_changed)
     if begun.is_new_cluster:
         return replace(data, cluster=new_cluster.fitted_to_data(data.cluster, data.recovery))

@@ -63,7 +63,10 @@ def read(
     with operator.step(f"list {access.url}"):
         found = repository.parse_lineages(run("list").splitlines())
     if not found:
-        raise Refused(f"{access.url} has no backups", hint="check the URL: it must end with the project's own folder")
+        raise Refused(
+            f"{access.url} has no backups",
+            hint="check the URL: it must end with the project's own folder, or for a whole machine with /haop-machine",
+        )
     candidates = repository.active_lineages(found)
     lineage = lineages.choose(found, source.lineage, operator, candidates=candidates)
     for warning in () if source.lineage else lineages.later_provisional(found, lineage, is_in_store=True):

@@ -20,6 +20,7 @@ from haop.backup.files.choice import dump_ages, moment
 from haop.backup.files.images import StoredImages
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import deployed_override
+from haop.backup.files.status import StatusStore
 from haop.core.cluster import Cluster
 from haop.core.project import Project, private_folder
 from haop.core.state.record import DOT_HAOP
@@ -40,6 +41,7 @@ from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
 from haop.steps.protect.records import ORIGIN
 from haop.system.dialogue import Operator, on_interrupt
+from haop.system.progress import Progress
 
 
 def check_updates(files: FileRestore, checks: Preflight, operator: Operator) -> None:
@@ -75,14 +77,14 @@ def prepare(
         if fitted.application and not (found := fitted.application.found).stand_in:
             try:
                 with compose_files.users_own(found.project, stored.manifest.database) as project:
-                    doubts += _provide(files, project, operator)
+                    doubts += provide(files, project, operator)
             except HaopError as error:
                 doubts.append(f"the application's images were not restored: {error.message}")
-        doubts += _load_dumps(files, planned.root / DOT_HAOP, operator)
+        doubts += load_dumps(files, planned.root / DOT_HAOP, operator)
     return replace(fitted, stored=planned.stored, snapshot=stored.chosen.snapshot.id, doubts=doubts)
 
 
-def _provide(files: FileRestore, project: ComposeProject, operator: Operator) -> Iterator[str]:
+def provide(files: FileRestore, project: ComposeProject, operator: Operator) -> Iterator[str]:
     """Get the images, the networks and the volumes, and yield each reason not to start the application."""
     stored, config = files.stored, version.configuration(project, files.stored.manifest)
     recreation = Recreation.of(stored.manifest, files.site, project, config)
@@ -90,6 +92,30 @@ def _provide(files: FileRestore, project: ComposeProject, operator: Operator) ->
     version.create_unrecorded_networks(config, operator)
     images = StoredImages(stored.repository, stored.manifest)
     yield from version.provide(project, config, recreation.image_names, images, operator, is_latest=stored.is_latest)
+
+
+def create_containers(
+    files: FileRestore, project: ComposeProject, services: Collection[str], checks: Preflight, progress: Progress
+) -> None:
+    """Create the missing containers of these services from Docker's record, and start none."""
+    manifest = files.stored.manifest
+    if not manifest.docker.all_containers:
+        return
+    try:
+        with (
+            progress.step("create the containers"),
+            compose_files.users_own(project, manifest.database) as own,
+        ):
+            recreation = Recreation.of(manifest, files.site, project, version.configuration(own, manifest))
+            failures = [*recreation.create_containers(services)]
+    except HaopError as error:
+        failures = [error.message]
+    has_volumes = any(is_anonymous(mount.location) for mount in manifest.mounts)
+    for failure in failures:
+        if manifest.has_compose_files and not has_volumes:
+            checks.note(f"{failure}; Compose creates that container from its files")
+        else:
+            checks.missing(f"a container is not back with its volumes: {failure}")
 
 
 class ApplicationStart:
@@ -110,38 +136,21 @@ class ApplicationStart:
     def create_database(self, project: Project) -> None:
         """Create the container of a protected database from the record. Without that, Compose creates it."""
         if project.spec.container and (origin := ORIGIN.read_if_intact(project)):
-            self._create(ComposeProject(**origin.project), [origin.service])
+            compose = ComposeProject(**origin.project)
+            create_containers(self._files, compose, [origin.service], self._checks, self._operator)
 
     def create_containers(self, project: Project) -> None:
         """Create the other containers, so that they get their anonymous volumes whoever starts them."""
         manifest = self._files.stored.manifest
         if application := stack_of(project):
-            self._create(application.project, manifest.images.keys() - {*manifest.databases})
-
-    def _create(self, project: ComposeProject, services: Collection[str]) -> None:
-        manifest = self._files.stored.manifest
-        if not manifest.docker.all_containers:
-            return
-        try:
-            with (
-                self._operator.step("create the containers"),
-                compose_files.users_own(project, manifest.database) as own,
-            ):
-                recreation = Recreation.of(manifest, self._files.site, project, version.configuration(own, manifest))
-                failures = [*recreation.create_containers(services)]
-        except HaopError as error:
-            failures = [error.message]
-        has_volumes = any(is_anonymous(mount.location) for mount in manifest.mounts)
-        for failure in failures:
-            if manifest.has_compose_files and not has_volumes:
-                self._checks.note(f"{failure}; Compose creates that container from its files")
-            else:
-                self._checks.missing(f"a container is not back with its volumes: {failure}")
+            services = manifest.images.keys() - {*manifest.databases}
+            create_containers(self._files, application.project, services, self._checks, self._operator)
 
     def expect_files(self, project: Project) -> None:
         """Give the first snapshot the restored one to compare with. The guard may begin it before `finish` runs."""
         if not _doubts(self._files, self._begun):
-            file_backup.expect(project, self._files.stored.manifest, self._files.stored.chosen.snapshot.ended)
+            stored = self._files.stored
+            file_backup.expect(StatusStore.of(project), stored.manifest, stored.chosen.snapshot.ended)
 
     def early(self, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
@@ -181,7 +190,7 @@ class ApplicationStart:
             checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             checks.missing(f"{done}, but the store does not say how the application connects")
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
-        command = _start_command(application, files.stored.manifest)
+        command = command_to_start(application, files.stored.manifest)
         if not (self._is_started or self._fits()):
             checks.missing(f"{done}, but the application may not fit them, and was not started")
             return f"see to what is missing; then: {command}"
@@ -202,7 +211,7 @@ class ApplicationStart:
         return None
 
 
-def _start_command(application: Stack, manifest: Manifest) -> str:
+def command_to_start(application: Stack, manifest: Manifest) -> str:
     """Return the shell command that starts the restored application."""
     if manifest.has_compose_files:
         override = application.override
@@ -259,7 +268,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
     return others
 
 
-def _load_dumps(files: FileRestore, records: Path, operator: Operator) -> Iterator[str]:
+def load_dumps(files: FileRestore, records: Path, operator: Operator) -> Iterator[str]:
     """Load the dumps that no earlier call has loaded, and yield why one was not loaded."""
     manifest, begun = files.stored.manifest, STORE_RESTORE.read_if_intact(records)
     tops = {dump.top for dump in manifest.dumps.values() if dump.snapshot}

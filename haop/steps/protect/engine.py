@@ -103,6 +103,7 @@ class ObservingEngine(Nodes):
                 for name in started:
                     self.runtime.resume(name)
                     self.runtime.start(services[name])
+        self.runtime.remove_unused_network()
         with suppress(DeadlineExceeded):  # the status says why
             wait_until(self._is_examined, deadline=_START_SECONDS, pause=0.3, waiting_for=f"{self.spec.container}")
         if self._server.examine().verdict is Verdict.OWN:

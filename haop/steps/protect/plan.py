@@ -148,7 +148,8 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         raise Refused(
             f"{found.name} has PostgreSQL {found.version}; haop protects {SUPPORTED}",
             hint=Hint(
-                f"upgrade it; or copy it into a cluster of a newer version: haop adopt {found.service or found.name}",
+                "for hourly dumps, in its folder: haop protect; or upgrade it; "
+                f"or copy it into a cluster of a newer version: haop adopt {found.service or found.name}",
                 "adopt",
             ),
         )

@@ -18,7 +18,7 @@ from haop.core.runtimes.compose import bundle, logs, scripts
 from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
-from haop.model.config.sidecar_roles import ReceivesWal, RunsGuard
+from haop.model.config.sidecar_roles import ReceivesWal, RunsGuard, StoresConfiguration
 from haop.model.config.spec import node_image
 from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
@@ -48,8 +48,9 @@ class ContainerRuntime(ComposeRuntime):
 
     @property
     def _network_names(self) -> Sequence[str]:
-        """The stack's network if a service uses it; the guard and the backup service are in that of the machine."""
-        is_used = any(not isinstance(sidecar, RunsGuard | ReceivesWal) for sidecar in self._spec.sidecars.values())
+        """The stack's network if a service uses it; those of the guard, the backups and the store do not."""
+        without_network = RunsGuard | ReceivesWal | StoresConfiguration
+        is_used = any(not isinstance(sidecar, without_network) for sidecar in self._spec.sidecars.values())
         return (self._spec.name,) if is_used else ()
 
     def containers(self, name: str) -> Containers:
@@ -236,6 +237,11 @@ class ContainerRuntime(ComposeRuntime):
         super().stop(name, seconds=seconds)
         if name == Archive.name:  # The provisional backups end with it, and hold its volumes until they are removed.
             self._remove_provisional()
+
+    def remove_unused_network(self) -> None:
+        """Remove the stack's network once its last service has left it."""
+        if not self._network_names:
+            self.stack.containers.remove_network(self._spec.name)
 
     def _remove_provisional(self) -> None:
         from haop.steps.protect import provisional  # noqa: PLC0415 - `haop status` mostly needs none of it

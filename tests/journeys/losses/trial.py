@@ -31,7 +31,7 @@ class Trial:
     def __init__(self, history: History, version: Version, spare: list[lab.Host], store: offsite.Offsite) -> None:
         self._history, self._version, self._spare = history, version, [*spare]
         self._begun = time.monotonic()
-        self._guard_image = _guard_image(version)
+        self._guard_image = guard_image(version)
         self._found: list[str] = []
         self._machines: list[Machine] = []
         self._owner = Owner(history.stack, self._empty_machine(), store)
@@ -130,7 +130,7 @@ class Trial:
         )
 
 
-def _guard_image(version: Version) -> str:
+def guard_image(version: Version) -> str:
     """Build the image of a version's guard on this machine: the hosts reach no package index."""
     image = run((version.python, "-Pc", "from haop.guard import config; print(config.image()['image'])")).stdout.strip()
     if try_docker("image", "inspect", image).returncode:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from haop.backup.store import failures
 from haop.backup.store.failures import StoreFailed
-from haop.backup.store.worker import description, fetch, ownership, verification
+from haop.backup.store.worker import description, fetch, index, ownership, verification
 from haop.backup.store.worker.fetch import Fetch
 from haop.backup.store.worker.folder import Folder
 from haop.backup.store.worker.ownership import Owner
@@ -32,6 +32,8 @@ def run(settings: Settings, arguments: Sequence[str]) -> list[str]:
         work = Path(name)
         rclone = replace(Rclone.connect(settings.store, key_file=settings.secrets / "key", work=work), list_attempts=3)
         try:
+            if arguments[0] == "index":
+                return index.run(rclone, settings.secrets / "input" if arguments[1:] == ["put"] else None)
             return _output(settings, rclone, work, arguments)
         except StoreFailed as error:
             raise HaopError(failures.why_unreadable(settings.store, error)) from error

@@ -99,7 +99,7 @@ def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Se
         stack.compose.run("up", "--no-start", "--no-recreate", node, report=lambda _line: None)
     for name in services.keys() & spec.sidecars.keys():
         service = services[name]
-        container = None if service.on_host_network else containers.inspect(name)
+        container = None if service.on_host_network or service.on_default_network else containers.inspect(name)
         if (
             container
             and container["State"]["Status"] == "running"

@@ -1,0 +1,1 @@
+"""A server with many stacks behind one proxy, for `haop protect --all`."""
