@@ -4,13 +4,16 @@ It is a lock on one file, which `haop protect --all` creates. The backup service
 """
 
 import fcntl
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from haop.core.state import directory
+from haop.system.progress import Progress
 
 FOLDER = directory.ROOT / "queue"
 LOCK = FOLDER / "lock"
+_PATIENCE_SECONDS = 600
 
 
 @contextmanager
@@ -26,3 +29,16 @@ def turn() -> Iterator[bool]:
         else:
             is_free = True
         yield is_free
+
+
+@contextmanager
+def awaited_turn(progress: Progress) -> Iterator[None]:
+    """Wait for the turn of a command. After ten minutes it runs beside the other job, because an operator waits."""
+    with ExitStack() as held:
+        if not held.enter_context(turn()):
+            with progress.step("wait for a running backup or drill"):
+                end = time.monotonic() + _PATIENCE_SECONDS
+                while time.monotonic() < end and not held.enter_context(turn()):
+                    held.close()
+                    time.sleep(1)
+        yield

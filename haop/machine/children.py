@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -70,10 +70,16 @@ def part(kind: str, request: object, after: Collection[str] = ()) -> Job:
 
 
 def run_all(title: str, jobs: Mapping[str, Job], operator: Operator) -> dict[str, Ended]:
-    """Run a few jobs at a time, in their order, and return their ends. A Ctrl-C waits until they have cleaned up."""
-    waiting, running, ended = dict(jobs), dict[str, _Child](), dict[str, Ended]()
+    """Run the jobs, and return their ends in the order of the jobs."""
+    ended = dict(ends_of(title, jobs, operator))
+    return {name: ended[name] for name in jobs}
+
+
+def ends_of(title: str, jobs: Mapping[str, Job], operator: Operator) -> Iterator[tuple[str, Ended]]:
+    """Run a few jobs at a time, in their order, and yield each end. A Ctrl-C waits until they have cleaned up."""
+    waiting, running = dict(jobs), dict[str, _Child]()
     if not jobs:
-        return ended
+        return
     with operator.step(title) as report:
         try:
             while waiting or running:
@@ -83,15 +89,14 @@ def run_all(title: str, jobs: Mapping[str, Job], operator: Operator) -> dict[str
                 time.sleep(0.05)
                 for name in [name for name, child in running.items() if child.has_ended]:
                     child = running.pop(name)
-                    ended[name] = child.end()
                     operator.remark(f"  {name}: ended after {time.monotonic() - child.began:.0f} s")
+                    yield name, child.end()
                 report("; ".join(f"{name}: {child.progress}" for name, child in running.items()))
         finally:
             for child in running.values():
                 child.interrupt()
             for child in running.values():
                 child.end()
-    return {name: ended[name] for name in jobs}
 
 
 class _Child:

@@ -12,7 +12,8 @@ from haop.application import docker_record
 from haop.application.compose_project import ComposeProject
 from haop.application.mount_names import is_anonymous
 from haop.application.recreation import FOLDER, HASH, PROJECT
-from haop.backup.config import Archive
+from haop.backup.config import Archive, archive_with_files
+from haop.backup.files.manifest import Manifest
 from haop.backup.files.records import SELECTION, STATUS
 from haop.backup.store.access import STORE, project_variables
 from haop.clients.docker import listing, other_project, swarm
@@ -65,13 +66,10 @@ class FoundStack:
         )
 
     @property
-    def mounts(self) -> dict[str, bool]:
-        """Whether a container writes to each path and named volume."""
-        writes = dict[str, bool]()
-        for mount in (mount for container in self.containers for mount in _file_mounts(container)):
-            if not is_anonymous(source := mount.get("Name") or mount["Source"]):
-                writes[source] = writes.get(source, False) or mount["RW"]
-        return dict(sorted(writes.items()))
+    def mounts(self) -> list[str]:
+        """The paths and named volumes of its containers."""
+        mounts = (mount for container in self.containers for mount in _file_mounts(container))
+        return sorted({source for mount in mounts if not is_anonymous(source := mount.get("Name") or mount["Source"])})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,6 +91,11 @@ class FoundProject:
         )
 
     @property
+    def lacks_files(self) -> bool:
+        """Whether it has an application, and takes no snapshots of it."""
+        return self.step is not Step.CLUSTER and not archive_with_files(self.spec.sidecars)
+
+    @property
     def why_left_out(self) -> str:
         """Why this machine is not the one that backs the project's stack up; "" if it is."""
         if self.spec.rehearsal:
@@ -111,7 +114,7 @@ class Engine:
     stacks: Mapping[str, FoundStack]  # by their projects
     projects: Sequence[FoundProject]
     cluster_ids: Collection[str]  # of all projects, also of those that cannot be read
-    folders: Mapping[str, str]  # the Compose folder in the newest snapshot, by the ID of a project or a member
+    manifests: Mapping[str, Manifest]  # of the newest snapshot, by the ID of a project or a member
     networks: Mapping[str, Entry]
     swarm_services: Sequence[str]  # whose tasks have writable mounts here
     without_data: Sequence[str]  # the names of the running containers without Compose that write to no mount
@@ -164,7 +167,7 @@ def discover(machine: Machine) -> Engine:
             *(entry["Labels"].get(IDENTITY, "") for entry in listed),
         }
         - {""},
-        folders={id_: folder for id_, place in records.items() if (folder := _compose_folder(place)) is not None},
+        manifests={id_: manifest for id_, folder in records.items() if (manifest := _manifest(folder))},
         networks={network["Name"]: network for network in networks},
         swarm_services=sorted({str(swarm.service_of(task["Labels"])) for task in tasks if _writes(task)}),
         without_data=sorted(
@@ -237,11 +240,10 @@ def _project(state_directory: Path, listed: Sequence[Entry]) -> FoundProject | N
     return None
 
 
-def _compose_folder(records: Path) -> str | None:
+def _manifest(records: Path) -> Manifest | None:
     status = STATUS.read_if_intact(records)
-    if not (selection := (status and status.latest) or SELECTION.read_if_intact(records)):
-        return None
-    return str(selection.manifest.project["folder"]) if selection.manifest.has_compose_files else ""
+    selection = (status and status.latest) or SELECTION.read_if_intact(records)
+    return selection.manifest if selection else None
 
 
 def _owner(folder: Path) -> str:

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from haop.application import data_mounts
 from haop.application.compose_project import ComposeProject
-from haop.application.mount_limits import is_below
 from haop.application.stack import Listed, Stack
 from haop.backup.config import Archive
 from haop.backup.files import findings, mounts, replacement, setup
@@ -71,14 +70,9 @@ class FileStack:
 
     @property
     def archive(self) -> Archive:
-        """The applied table `[backup]`. A stack within this one's folder has backups of its own."""
-        folder, others = (
-            self.member.folder,
-            (other.folder for other in self.machine.members.values() if not other.gone_at),
-        )
-        inner = sorted({f".{other.removeprefix(folder)}" for other in others if folder and is_below(other, folder)})
+        """The applied table `[backup]`."""
         archive = parse(self.member.config, f"{self.machine.backup}/{self.member.name}", self.config_path)
-        return replace(archive, exclude=(*archive.exclude, *inner))
+        return replace(archive, exclude=(*archive.exclude, *self.member.inner))
 
     @property
     def repository(self) -> FileRepository:

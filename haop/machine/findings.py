@@ -94,6 +94,16 @@ def _obstacles(
             yield f"{member.name}: {of_stack.why}", f"haop -C {shlex.quote(member.command_folder)} status"
 
 
+def without_files(member: Member, engine: Engine) -> Iterator[Finding]:
+    """Yield the finding of a stack of which only the database would come back."""
+    projects = engine.projects_of(member.project)
+    if member.root and projects and all(project.lacks_files for project in projects):
+        hint = (
+            f"haop -C {shlex.quote(member.root)} protect --backup-files; or leave it out: {_ALL} --skip {member.name}"
+        )
+        yield _warning("stack-unprotected", member.name, f"only the database of {member.name} is backed up", hint)
+
+
 def is_gap(finding: Finding) -> bool:
     """Return whether a finding of `of_machine` means that a lost machine may lack something."""
     return finding.severity is not Severity.INFO or finding.code == "stack-waiting"
@@ -112,6 +122,7 @@ def _of_member(member: Member, machine: Machine, engine: Engine, now: float) -> 
         yield Finding(code="stack-joined", severity=Severity.INFO, node=name, message=message, hint=step)
     if machine.store and not member.store:
         yield _warning("stack-unprotected", name, f"{name} has no offsite store", _ALL)
+    yield from without_files(member, engine)
     if any(project.id == member.id and not project.has_guard for project in engine.projects):
         hint = Hint(f"haop -C {shlex.quote(member.root)} up", "up")
         yield _warning("stack-unprotected", name, f"the guard of {name} does not run, so it sends no alerts", hint)

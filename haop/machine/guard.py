@@ -105,6 +105,8 @@ class Guard:
         pause = scaled(_RETRY_SECONDS) if indexed.problem else DAY if indexed.digest == index.digest(machine) else 0
         if machine.store and not 0 <= time.time() - indexed.at < pause:
             self._start("the index", partial(index.publish, in_container=False))
+        if indexed.is_superseded:
+            return
         if project := self._next_to_join(machine, engine):
             self._start("a new stack", partial(_join, project, machine))
         if due := next(filter(drill_schedule.is_due, file_stack.all_of(machine)), None):
@@ -183,15 +185,11 @@ def _drill(stack: FileStack) -> None:
 
 
 def _record_starts(until: threading.Event) -> None:
-    since = time.time()
-    while not until.is_set():
-        with suppress(HaopError):  # The rounds report a Docker that does not answer.
-            for event in starts.events(since, until):
-                since = event["timeNano"] / 1e9
-                for stack in file_stack.all_of(home.require()):
-                    if event["Actor"]["Attributes"].get("com.docker.compose.project") == stack.member.project:
-                        starts.record(event, stack.task().stack, stack.records)
-        until.wait(5)
+    for event in starts.events(until):
+        with suppress(HaopError):  # The rounds report a Docker that does not answer, and a damaged record.
+            for stack in file_stack.all_of(home.require()):
+                if event["Actor"]["Attributes"].get("com.docker.compose.project") == stack.member.project:
+                    starts.record(event, stack.task().stack, stack.records)
 
 
 def main() -> None:

@@ -15,7 +15,8 @@ from haop.core.state import directory
 from haop.core.state.records.configuration import DEFAULT_SOCKET
 from haop.errors import HaopError, Refused
 from haop.guard import config as guard
-from haop.machine.records import COMMAND_LOCK, HOME, MACHINE, Machine
+from haop.machine.records import COMMAND_LOCK, HOME, MACHINE, MOVE, Machine
+from haop.model.hint import Hint
 
 _CREATE = f"""case $(stat -c %A /socket) in *w?) mode=1777 ;; *w????) mode=1770 ;; *) mode=1700 ;; esac
 chown "0:$(stat -c %g /socket)" {directory.ROOT} && chmod "$mode" {directory.ROOT}
@@ -40,6 +41,13 @@ def require() -> Machine:
     if not (machine := read()):
         raise Refused("haop does not protect this machine as a whole", hint="to do that: haop protect --all")
     return machine
+
+
+def require_not_moved() -> None:
+    """Refuse after a planned move. A later snapshot would record the applications as stopped."""
+    if MOVE.exists(HOME):
+        hint = Hint("to run the applications here again: haop up --all", "up")
+        raise Refused("this machine is stopped for a move", hint=hint)
 
 
 def update(change: Callable[[Machine], Machine]) -> Machine:

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import secrets
 import time
 from collections.abc import Mapping
 from dataclasses import asdict, replace
@@ -53,7 +54,7 @@ def parse(text: str, access: StoreAccess) -> Machine | None:
 def with_store(stored: Machine, access: StoreAccess) -> Machine:
     """Return the machine with another access to its store, as after a new key, or a copy of the whole store."""
     machine = replace(stored, store=access.variables)
-    own = (member for member in stored.members.values() if members.is_below(member.store, stored.store))
+    own = (member for member in stored.members.values() if members.is_in_store(member.store, stored.store))
     prefixes = ((member, member.store[STORE].rpartition("/")[2]) for member in own)
     return machine.with_members(
         *(replace(member, store=_moved(member.store, machine, name)) for member, name in prefixes)
@@ -65,20 +66,24 @@ def digest(machine: Machine) -> str:
     return hashlib.sha256(_text(machine).encode()).hexdigest()
 
 
-def publish(*, in_container: bool = True) -> None:
-    """Store the machine's record unless the store has it, read it back, and record the result. Raises `HaopError`."""
+def publish(*, in_container: bool = True, takes_back: bool = False) -> None:
+    """Store the machine's record unless the store has it, read it back, and record the result. Raises `HaopError`.
+
+    With `takes_back`, it replaces the index of a machine that has taken this one's place.
+    """
     (turn := HOME / "index").mkdir(exist_ok=True)
     with locked_folder(turn):
         machine, before = home.require(), INDEXED.read(HOME) or Indexed()
         if not machine.store:
             return
         try:
-            _store(machine, StoreClient(StoreAccess.from_variables(machine.store), in_container))
+            client = StoreClient(StoreAccess.from_variables(machine.store), in_container)
+            stored_digest = digest(_store(machine, client, takes_back=takes_back))
         except HaopError as error:
             is_superseded = isinstance(error, Superseded)
             INDEXED.write(HOME, replace(before, at=time.time(), problem=error.message, is_superseded=is_superseded))
             raise
-        INDEXED.write(HOME, Indexed(digest=digest(machine), at=time.time()))
+        INDEXED.write(HOME, Indexed(digest=stored_digest, at=time.time()))
 
 
 def write_recovery_file(variables: Mapping[str, str]) -> bool:
@@ -97,15 +102,18 @@ def recovery_variables() -> dict[str, str]:
     return recovery_file.read_if_intact(RECOVERY_FILE.path(HOME))
 
 
-def _store(machine: Machine, client: StoreClient) -> None:
-    if (stored := read(client)) and stored.id not in {machine.id, machine.replaces}:
+def _store(machine: Machine, client: StoreClient, *, takes_back: bool) -> Machine:
+    if (stored := read(client)) and stored.id not in {machine.id, machine.replaces} and not takes_back:
         hint = "if this machine is production nevertheless, give it a new store: haop protect --all --offsite URL"
         raise Superseded(f"another machine has taken {members.root_of(machine.store)} over", hint=hint)
     if stored and digest(stored) == digest(machine):
-        return
+        return machine
+    if takes_back:  # That machine replaces this one's former ID, and would take the index again.
+        machine = home.update(lambda present: replace(present, id=secrets.token_hex(8), replaces=""))
     stored = parse(client.run("index", "put", text=_text(machine)), client.access)
     if not (stored and stored.id == machine.id and stored.members.keys() == machine.members.keys()):
         raise HaopError("the store does not return the index that it has got")
+    return machine
 
 
 def _text(machine: Machine) -> str:

@@ -7,6 +7,8 @@ from dataclasses import replace
 from itertools import count
 from typing import Any
 
+from haop.application.mount_limits import is_below, is_in
+from haop.backup.files.manifest import Manifest
 from haop.backup.store.access import STORE
 from haop.machine.discovery import Engine, FoundProject
 from haop.machine.records import INDEX_FOLDER, Machine, Member, Step
@@ -30,7 +32,13 @@ def followed(machine: Machine, engine: Engine, now: float, absent: Collection[st
             changes = {"gone_at": 0, "networks": engine.networks_of(stack), "mounts": stack.mounts}
         else:
             changes = {"gone_at": 0} if member.step is Step.CLUSTER else {}
-        machine = machine.with_members(replace(member, folder=engine.folders.get(member.id, member.folder), **changes))
+        if manifest := engine.manifests.get(member.id):
+            changes["folder"] = str(manifest.project["folder"]) if manifest.has_compose_files else ""
+            changes["places"] = sorted(mount.location for mount in manifest.mounts)
+        machine = machine.with_members(replace(member, **changes))
+    folders = [member.folder for member in machine.members.values() if not member.gone_at]
+    for member in (member for member in machine.active if member.id in engine.manifests):
+        machine = machine.with_members(replace(member, inner=inner_folders(engine.manifests[member.id], folders)))
     waiting = [*unprotected(machine, engine)]
     obstacles = {project: why for project, why in machine.obstacles.items() if project in waiting}
     return replace(machine, unprotected=waiting, obstacles=obstacles)
@@ -43,6 +51,18 @@ def unprotected(machine: Machine, engine: Engine) -> Iterator[str]:
     of_clusters = (project.project for project in engine.projects if project.step is Step.CLUSTER)
     if machine.is_whole:
         yield from (name for name in (*engine.stacks, *of_clusters, *engine.swarm_services) if name not in settled)
+
+
+def inner_folders(manifest: Manifest, folders: Collection[str]) -> list[str]:
+    """Return those of the stacks' folders that lie within a snapshot's mounts, as entries of `exclude`.
+
+    Such a stack has backups of its own, and a second copy of its folder would be in the way of its restore.
+    """
+    own = manifest.project["folder"]
+    pairs = ((mount, folder) for mount in manifest.mounts for folder in folders if folder and not is_in(own, folder))
+    return sorted(
+        {mount.name + path.removeprefix(mount.location) for mount, path in pairs if is_below(path, mount.location)}
+    )
 
 
 def of_project(project: FoundProject, taken: Collection[str]) -> Member:
@@ -71,13 +91,13 @@ def root_of(variables: Mapping[str, str]) -> str:
     return variables.get(STORE, "").removesuffix(f"/{INDEX_FOLDER}")
 
 
-def is_below(stack: Mapping[str, str], machine: Mapping[str, str]) -> bool:
+def is_in_store(stack: Mapping[str, str], machine: Mapping[str, str]) -> bool:
     """Return whether the store of a stack is a prefix of a machine's store."""
     return bool(machine) and stack.get(STORE, "").rpartition("/")[0] == root_of(machine)
 
 
 def _with_projects(machine: Machine, engine: Engine, now: float) -> dict[str, Member]:
-    """Return the members that have a project. A new project with a store costs no upload, so it joins at once."""
+    """Return the members that have a project. A new project that needs no upload joins at once."""
     members, unclaimed = dict[str, Member](), [project for project in engine.projects if not project.why_left_out]
     for member in sorted(machine.members.values(), key=lambda member: bool(member.gone_at)):
         if member.step is not Step.FILES and (project := _project_of(member, unclaimed)):
@@ -85,7 +105,9 @@ def _with_projects(machine: Machine, engine: Engine, now: float) -> dict[str, Me
             members[member.name] = _with_project(member, project)
     replaced = {member.project for member in machine.active}
     for project in unclaimed:
-        is_wanted = (machine.is_whole and project.project not in machine.skipped) and project.store
+        is_wanted = (machine.is_whole and project.project not in machine.skipped) and (
+            project.store or not machine.store
+        )
         if is_wanted or project.project in replaced:
             new = of_project(project, {*machine.members, *members})
             members[new.name] = replace(new, joined_at=now)

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -23,7 +23,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down
 from haop.core.project import guard_hold
 from haop.errors import Degraded, HaopError, Refused
-from haop.machine import children, discovery, guard_container, home, index, protect
+from haop.machine import children, discovery, findings, guard_container, home, index, protect
 from haop.machine.children import Job, Outcome
 from haop.machine.discovery import Engine
 from haop.machine.records import HOME, MOVE, Machine, Member, Step
@@ -34,12 +34,30 @@ from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _UPLOAD_SECONDS = 900.0  # for the WAL since the last backup
+_NOT_STARTED = 1  # the exit code of a stack whose containers lack their restart policies
 
 
 def back_up(machine: Machine, operator: Operator, *, full: bool) -> list[Outcome]:
     """Take a backup of each stack, and return when the store has them."""
     ended = children.run_all("back up each stack", _jobs(machine, {"full": full}, {}), operator)
     return [*(Outcome.of(name, end, "backed up") for name, end in ended.items()), *protect.publish(operator)]
+
+
+def require_movable(machine: Machine, engine: Engine) -> None:
+    """Refuse a move that would lose a stack, or a part of one."""
+    if without_store := [member.name for member in machine.active if not member.store]:
+        hint = "haop protect --all" + ("" if machine.store else " --offsite URL")
+        raise Refused(f"a move goes through the offsite store, which lacks {', '.join(without_store)}", hint=hint)
+    if names := ", ".join(project.removeprefix("/") for project in machine.unprotected):
+        hint = "protect it: haop protect --all; or leave it out: haop protect --all --skip NAME"
+        raise Refused(f"a move would lose what is not protected: {names}", hint=hint)
+    for member in machine.active:
+        for finding in findings.without_files(member, engine):
+            raise Refused(f"a move would lose files: {finding.message}", hint=finding.hint)
+        with other_project.opened(member.project) as docker:
+            for container in (c for c in docker.containers() if c.is_removed_at_stop and not c.is_one_off):
+                hint = f"create it again without --rm; or leave it out: haop protect --all --skip {member.name}"
+                raise Refused(f"Docker deletes the container {container.service} when it stops", hint=hint)
 
 
 def leave(machine: Machine, engine: Engine, operator: Operator) -> list[Outcome]:
@@ -52,7 +70,7 @@ def leave(machine: Machine, engine: Engine, operator: Operator) -> list[Outcome]
         ended = children.run_all(
             "take the last backup of each stack", _jobs(machine, {"is_last": True}, stopped), operator
         )
-    except HaopError:
+    except HaopError, OSError:
         go_back(operator)
         raise
     outcomes = [Outcome.of(name, end, "stopped, and the store has all of it") for name, end in ended.items()]
@@ -65,9 +83,10 @@ def leave(machine: Machine, engine: Engine, operator: Operator) -> list[Outcome]
 def go_back(operator: Operator, *, starts_applications: bool = True) -> list[Outcome]:
     """Start haop's services and the applications that a move has stopped, and observe them."""
     machine, stopped = home.require(), MOVE.read(HOME) or {}
+    engine = discovery.discover(machine)
     for member in machine.active:  # `haop up` starts no protected container.
-        databases = [container for container in stopped.get(member.name, ()) if container in _databases(member)]
-        path_users.start(member.project, databases)
+        with suppress(HaopError):  # That command reports it.
+            path_users.start(member.project, _databases(member, engine) & {*stopped.get(member.name, ())})
     jobs = {member.name: children.command(member.root, "up") for member in machine.active if member.root}
     ended = children.run_all("start the databases and their backups", jobs, operator)
     if not starts_applications:
@@ -75,7 +94,8 @@ def go_back(operator: Operator, *, starts_applications: bool = True) -> list[Out
     members = [member for member in machine.active if stopped.get(member.name)]
     with operator.step("start the applications"), ThreadPoolExecutor(len(members) or 1) as pool:
         outcomes = [*pool.map(partial(_start, stopped=stopped), members)]
-    MOVE.remove(HOME)
+    if not any(outcome.code == _NOT_STARTED for outcome in outcomes):  # Else a repeated command needs the policies.
+        MOVE.remove(HOME)
     guard_container.start(machine, operator)
     failed = (Outcome.of(name, end, "") for name, end in ended.items() if end.code not in {0, Degraded.exit_code})
     return [*outcomes, *failed]
@@ -104,7 +124,8 @@ def last_backup(cluster: Cluster, paused: Mapping[str, str], operator: Operator)
         _await_wal(cluster, operator)
         if task:
             last_snapshot(task, [ClusterBackups(cluster)], paused, operator)
-    down.down(cluster, operator, volumes=False, report=lambda _line: None)
+        # The guard has to end before it gets the turn, or its snapshot would follow the last one.
+        down.down(cluster, operator, volumes=False, report=lambda _line: None)
 
 
 def last_snapshot(task: Task, databases: list[ClusterBackups], paused: Mapping[str, str], operator: Operator) -> None:
@@ -112,9 +133,10 @@ def last_snapshot(task: Task, databases: list[ClusterBackups], paused: Mapping[s
     last = replace(task, paused=paused, tags={**task.tags, MOVED: "yes"})
     with operator.step("back up the application's files") as report:
         taken = last.take_snapshot(databases, report, checks=True)
+    recorded = task.status.read()
     # If this machine goes on after all, a snapshot without that tag is due at once.
     task.status.update(lambda status: replace(status, selection=""))
-    snapshots.require_complete(task, taken, task.status.read())
+    snapshots.require_complete(task, taken, recorded)
 
 
 def _jobs(machine: Machine, request: Mapping[str, bool], stopped: Mapping[str, Mapping[str, str]]) -> dict[str, Job]:
@@ -143,7 +165,7 @@ def _stop_applications(machine: Machine, engine: Engine, operator: Operator) -> 
             for container in (container for container in containers if container.id in stopped[member.name]):
                 docker.set_restart(container, "no")
         path_users.stop(
-            member.project, {container.id for container in containers if container.runs} - _databases(member)
+            member.project, {container.id for container in containers if container.runs} - _databases(member, engine)
         )
 
     with operator.step("stop the applications"), ThreadPoolExecutor(len(members) or 1) as pool:
@@ -151,9 +173,9 @@ def _stop_applications(machine: Machine, engine: Engine, operator: Operator) -> 
     return stopped
 
 
-def _databases(member: Member) -> set[str]:
+def _databases(member: Member, engine: Engine) -> set[str]:
     """Return the IDs of the containers that a member's projects protect, or that lead to their nodes."""
-    projects = discovery.discover(home.require()).projects_of(member.project) if member.root else []
+    projects = engine.projects_of(member.project) if member.root else []
     names = {
         spec.container.service or spec.container.name if spec.container else spec.application.service
         for spec in (p.spec for p in projects)
@@ -163,17 +185,19 @@ def _databases(member: Member) -> set[str]:
 
 
 def _start(member: Member, stopped: Mapping[str, Mapping[str, str]]) -> Outcome:
-    policies = stopped[member.name]
+    policies, code = stopped[member.name], _NOT_STARTED
     try:
         with other_project.opened(member.project) as docker:
             containers = [container for container in docker.containers() if container.id in policies]
             for container in containers:
                 docker.set_restart(container, policies[container.id])
+        code = Degraded.exit_code
         path_users.start(member.project, policies)
         names: Collection[str] = {container.service for container in containers}
         services.require_running(ComposeProject(name=member.project, folder="", files=()), names, (), NO_PROGRESS)
     except HaopError as error:
-        return Outcome(name=member.name, code=1, summary=f"does not run again: {error.message}", hint=error.hint)
+        hint = "haop up --all" if code == _NOT_STARTED else error.hint
+        return Outcome(name=member.name, code=code, summary=f"does not run again: {error.message}", hint=hint)
     return Outcome(name=member.name, summary="runs again")
 
 

@@ -5,13 +5,14 @@ import os
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.application.mount_limits import is_below
 from haop.application.stack import Stack
-from haop.backup.config import Archive
-from haop.backup.files import deployed
+from haop.backup.config import Archive, archive_with_files
+from haop.backup.files import deployed, mounts
 from haop.backup.files import plan as files
 from haop.backup.files.records import SELECTION
 from haop.backup.store.access import STORE
@@ -60,7 +61,7 @@ class StackPlan:
             return f"left out: {self.left_out}"
         if self.found:
             store = "gets the machine's store" if self.gets_store else "joins with its backups as they are"
-            return f"{self.found.step} already; {store}"
+            return f"{self.found.step} already; {store}" + f"; {size(self.bytes)} of files" * bool(self.bytes)
         if self.container:
             return f"continuous backups of PostgreSQL in {self.container}, and snapshots; {size(self.bytes)}"
         return f"snapshots, with its images and dumps; {size(self.bytes)}" if self.is_new else "its snapshots go on"
@@ -94,11 +95,7 @@ class Plan:
 
 
 def make(
-    machine: Machine,
-    engine: Engine,
-    only: Collection[str] | None,
-    exclude: Mapping[str, Sequence[str]],
-    earlier_store: Mapping[str, str],
+    machine: Machine, engine: Engine, only: Collection[str] | None, exclude: Mapping[str, Sequence[str]]
 ) -> list[StackPlan]:
     """Return the plan of each stack, or of those of `only`. `exclude` has further exclusions by stack."""
     projects = sorted({*engine.stacks, *(project.project for project in engine.projects), *engine.swarm_services})
@@ -106,7 +103,9 @@ def make(
     names = {member.project: member.name for member in latest_last}
     for project in projects:
         names.setdefault(project, members.unused_name(project, {*machine.members, *names.values()}))
-    folders = {*filter(None, map(folder_of, engine.stacks.values()))}
+    due = [project for project in projects if only is None or project in only]
+    folders = {folder_of(engine.stacks[project]) for project in {*due} & engine.stacks.keys() - {*machine.skipped}}
+    folders |= {member.folder for member in machine.active if member.project not in machine.skipped}
 
     def plan(project: str) -> list[StackPlan]:
         stack = engine.stacks.get(project)
@@ -114,23 +113,18 @@ def make(
         if project in machine.skipped:
             return [StackPlan(member=member, left_out="you have skipped it")]
         if found := engine.projects_of(project):
-            return [*_of_projects(found, member, machine, exclude.get(project, ()), earlier_store)]
+            plans = _of_projects(found, member, machine, exclude.get(project, ()))
+            return [_with_upload(plan, stack, machine) for plan in plans]
         if not stack:
             return [StackPlan(member=member, obstacle=findings.obstacle_of(project, machine, engine))]
-        inner = [
-            f".{folder.removeprefix(member.folder)}"
-            for folder in folders
-            if member.folder and is_below(folder, member.folder)
-        ]
         try:
-            return [_of_stack(stack, member, machine, [*exclude.get(project, ())], sorted(inner))]
+            return [_of_stack(stack, member, machine, [*exclude.get(project, ())], _inner(stack, machine, folders))]
         except (HaopError, OSError) as error:
             skip = f"to leave it out: haop protect --all --skip {shlex.quote(stack.name)}"
             hint = f"{error.hint}; then: haop protect --all" if isinstance(error, HaopError) and error.hint else skip
             return [StackPlan(member=member, obstacle=Obstacle(one_line(str(error)), hint))]
 
     with ThreadPoolExecutor(4) as pool:
-        due = (project for project in projects if only is None or project in only)
         return [stack for stacks in pool.map(plan, due) for stack in stacks]
 
 
@@ -152,7 +146,7 @@ def has_supported_server(stack: FoundStack) -> bool:
 
 
 def _of_projects(
-    projects: Sequence[FoundProject], new: Member, machine: Machine, exclude: Sequence[str], earlier: Mapping[str, str]
+    projects: Sequence[FoundProject], new: Member, machine: Machine, exclude: Sequence[str]
 ) -> Iterator[StackPlan]:
     taken = {*machine.members}
     for project in projects:
@@ -169,13 +163,29 @@ def _of_projects(
                 f"--offsite: {project.store[STORE]} is the store of {member.name}", hint="name another prefix"
             )
         else:
-            is_ours = not project.store or members.is_below(project.store, earlier)
-            wanted = members.store_for(
-                machine, project.store[STORE].rpartition("/")[2] if project.store else member.name
-            )
+            root, _, prefix = project.store.get(STORE, "").rpartition("/")
+            is_ours = not project.store or root in {members.root_of(machine.store), *machine.former_stores}
+            wanted = members.store_for(machine, prefix or member.name)
             gets_store = bool(machine.store and is_ours and project.store != wanted)
             member = replace(member, store=wanted if gets_store else project.store)
             yield StackPlan(member=member, found=project, gets_store=gets_store, exclude=exclude)
+
+
+def _with_upload(plan: StackPlan, stack: FoundStack | None, machine: Machine) -> StackPlan:
+    """Return the plan of a project with the size of its files, if it gets a new store."""
+    archive = archive_with_files(plan.found.spec.sidecars) if plan.found and plan.gets_store else None
+    with suppress(HaopError, OSError):  # Its `haop up` reports mounts that cannot be examined.
+        if stack and archive:
+            measured = _measure(Stack(stack.compose), machine, [*archive.exclude, *plan.exclude])
+            return replace(plan, bytes=measured.bytes, details=[*_large(measured)])
+    return plan
+
+
+def _inner(stack: FoundStack, machine: Machine, folders: Collection[str]) -> list[str]:
+    """Return the folders of other stacks within a stack's mounts. Compose is asked only if there may be one."""
+    if not any(is_below(folder, place) for folder in folders for place in (*stack.mounts, folder_of(stack) or "/")):
+        return []
+    return members.inner_folders(mounts.select(Stack(stack.compose), machine.backup, (), None).manifest, folders)
 
 
 def _of_stack(stack: FoundStack, member: Member, machine: Machine, exclude: list[str], inner: list[str]) -> StackPlan:
@@ -197,7 +207,12 @@ def _of_stack(stack: FoundStack, member: Member, machine: Machine, exclude: list
         measured = _measure(largest.application, machine, [*exclude, *inner])
         return StackPlan(
             member=replace(
-                member, step=Step.PROTECTED, root=str(largest.root), cluster=largest.spec.name, is_added=True
+                member,
+                step=Step.PROTECTED,
+                inner=inner,
+                root=str(largest.root),
+                cluster=largest.spec.name,
+                is_added=True,
             ),
             is_new=True,
             container=largest.container.name,
@@ -207,15 +222,19 @@ def _of_stack(stack: FoundStack, member: Member, machine: Machine, exclude: list
         )
     if known and known.step is not Step.FILES:
         known, member = None, replace(member, name=members.unused_name(stack.project, machine.members))
-    member = replace(known or member, folder=member.folder, note="; ".join(notes), gone_at=0, is_awaited=False)
+    if known and known.is_awaited:  # The lost machine may return, and go on with its own snapshots.
+        known = replace(known, id="")
+    member = replace(
+        known or member, folder=member.folder, inner=inner, note="; ".join(notes), gone_at=0, is_awaited=False
+    )
     declined = file_stack.parse(member.config, "", Path()).exclude
-    exclude = [name for name in dict.fromkeys((*exclude, *inner)) if name not in declined]
+    exclude = [name for name in dict.fromkeys(exclude) if name not in declined]
     has_snapshots = SELECTION.exists(member.records) and (
-        not machine.store or members.is_below(member.store, machine.store)
+        not machine.store or members.is_in_store(member.store, machine.store)
     )
     if known and known.is_active and has_snapshots and not exclude:
         return StackPlan(member=member, details=notes)
-    measured = _measure(Stack(stack.compose), machine, [*declined, *exclude])
+    measured = _measure(Stack(stack.compose), machine, [*declined, *exclude, *inner])
     details = [*notes, *_remarkable(measured)]
     return StackPlan(member=member, is_new=True, exclude=exclude, bytes=measured.bytes, details=details)
 
@@ -224,7 +243,11 @@ def _measure(stack: Stack, machine: Machine, exclude: Sequence[str]) -> files.Fi
     return files.make(stack, os.path.realpath(machine.backup), exclude, guard.image()["image"])
 
 
-def _remarkable(measured: files.FilesPlan) -> Iterator[str]:
+def _large(measured: files.FilesPlan) -> Iterator[str]:
     yield from (f"large: {name} has {size(of.bytes)}" for name, of in measured.sizes.items() if of.bytes >= LARGE_BYTES)
+
+
+def _remarkable(measured: files.FilesPlan) -> Iterator[str]:
+    yield from _large(measured)
     yield from (f"not backed up: {name} ({why})" for name, why in measured.selection.unsaved.items())
     yield from (f"not backed up: {name} (excluded, or another stack)" for name in measured.exclude)

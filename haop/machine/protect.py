@@ -36,9 +36,9 @@ def run(planned: Plan, operator: Operator, earlier_alerts: str = "") -> list[Out
     due = [stack for stack in planned.stacks if stack.is_due]
     ended = _protect(due, earlier_alerts, operator)
     refused = [stack for stack in due if stack.container and ended[stack.member.name].code == Refused.exit_code]
-    fallbacks = [_with_dumps(stack, ended[stack.member.name]) for stack in refused]
+    fallbacks = [_with_dumps(stack, ended[stack.member.name], planned.machine) for stack in refused]
     ended |= _protect(fallbacks, earlier_alerts, operator)
-    stacks = {stack.member.name: stack for stack in (*planned.stacks, *fallbacks)}
+    stacks = {stack.member.name: stack for stack in (*planned.stacks, *fallbacks) if stack not in refused}
     engine = discovery.discover(home.require())
     machine = home.update(
         lambda machine: members.followed(_with_results(machine, [*stacks.values()], ended), engine, time.time())
@@ -51,12 +51,15 @@ def join(project: str, operator: Operator) -> None:
     """Protect a new stack for the guard, or record why not."""
     with home.held(HOME, "protect"):
         engine = discovery.discover(machine := home.require())
-        stacks = plan.make(machine, engine, [project], {}, machine.store)
+        stacks = plan.make(machine, engine, [project], {})
         if large := next((stack for stack in stacks if stack.bytes > defaults.UNASKED_BYTES), None):
             name = large.member.name
             hint = f"to protect it: haop protect --all; to leave it out: haop protect --all --skip {name}"
             obstacle = Obstacle(f"it has {size(large.bytes)}, and over 5 GB wait for your answer", hint)
             stacks = [replace(large, obstacle=obstacle)]
+        # The `haop up` that gives a project a store would also apply the edits that its owner has not finished.
+        waits = Obstacle("it has a project of haop without an offsite store", "haop protect --all")
+        stacks = [replace(stack, obstacle=waits) if stack.found else stack for stack in stacks]
         stacks = [replace(stack, member=replace(stack.member, joined_at=time.time())) for stack in stacks]
         run(Plan(machine=machine, engine=engine, stacks=stacks), operator)
 
@@ -205,11 +208,13 @@ def _backup_folder(machine: Machine, member: Member) -> str:
     return str(folder)
 
 
-def _with_dumps(stack: StackPlan, refusal: Ended) -> StackPlan:
-    """Return the plan of a stack whose PostgreSQL `haop protect` has refused after all."""
+def _with_dumps(stack: StackPlan, refusal: Ended, machine: Machine) -> StackPlan:
+    """Return the plan of a stack whose PostgreSQL `haop protect` has refused after all. Its snapshots go on."""
     note = f"{stack.container} gets hourly dumps, and no restore to a point in time: {refusal.problem}"
-    member = replace(stack.member, step=Step.FILES, root="", cluster="", is_added=False, note=note)
-    return replace(stack, member=member, container="")
+    known = (other.member for other in file_stack.all_of(machine) if other.member.project == stack.member.project)
+    member = next(known, None) or replace(stack.member, step=Step.FILES, root="", cluster="", is_added=False)
+    exclude = [name for name in stack.exclude if name not in stack.member.inner]
+    return replace(stack, member=replace(member, note=note), container="", exclude=exclude)
 
 
 def _with_results(machine: Machine, stacks: Sequence[StackPlan], ended: Mapping[str, Ended]) -> Machine:

@@ -48,7 +48,9 @@ class Member:
     config: str = ""  # the applied `haop.toml` of a stack that has only snapshots
     note: str = ""  # why its PostgreSQL has only dumps
     networks: Mapping[str, Network] = field(default_factory=dict)
-    mounts: Mapping[str, bool] = field(default_factory=dict)  # whether it writes to each path and named volume
+    mounts: Sequence[str] = ()  # the paths and named volumes of its containers
+    places: Sequence[str] = ()  # the paths and volumes in its newest snapshot
+    inner: Sequence[str] = ()  # the folders of other members in those places, as entries of `exclude`
     joined_at: float = 0  # if it has joined by itself
     gone_at: float = 0  # Since then it gets no backups, and returns only if a restore names it.
     is_awaited: bool = False  # The restore of the machine has not brought it back yet.
@@ -86,6 +88,7 @@ class Machine:
     engine: str = ""  # Docker's own ID
     backup: str  # the folder that has a folder for each stack's backups
     store: Mapping[str, str] = field(default_factory=dict, repr=False)  # the variables of the recovery file
+    former_stores: Sequence[str] = ()  # A project below one of these URLs has yet to follow to the present store.
     alerts: str = field(default="", repr=False)
     heartbeat: str = field(default="", repr=False)
     is_whole: bool = True  # False: the owner has protected single stacks, so no other one joins or counts as missing.

@@ -19,10 +19,11 @@ from haop.clients.docker import creation, file_workers, other_project
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError, Refused
 from haop.guard import config as guard
-from haop.machine import children, discovery, guard_container, home, index, members, protect, restore_stack
+from haop.machine import children, discovery, file_stack, guard_container, home, index, members, protect, restore_stack
 from haop.machine.children import Ended, Job, Outcome
 from haop.machine.records import HOME, MACHINE, Machine, Member, Step
 from haop.machine.restore_plan import BEGUN, BegunRestore, Progressed, StackRestore
+from haop.machine.restore_stack import RESTORED
 from haop.system.dialogue import Operator
 
 
@@ -45,19 +46,24 @@ def run(stored: Machine, plans: Sequence[StackRestore], options: Options, operat
     backup = _backup_folder(stored, options.backup)
     progress = {name: replace(plan.progress, at=plan.progress.at or time.time()) for name, plan in due.items()}
     _record(stored, progress)
+    if options.is_production and options.is_whole and not home.read():
+        _take_over(stored, backup, operator)
     _create_networks([plan.member for plan in due.values()], operator)
     ended = {name: failure for name, plan in due.items() if (failure := _prepare_folders(plan, backup))}
     new = {name: plan for name, plan in due.items() if name not in ended and not plan.progress.is_restored}
     jobs = {name: _job(plan, [*due.values()], options, backup) for name, plan in new.items()}
-    for name, end in children.run_all("restore each stack", jobs, operator).items():
+    for name, end in children.ends_of("restore each stack", jobs, operator):
         ended[name], progress[name] = end, _progressed(due[name], progress[name], end, options)
+        _record(stored, progress)
     if options.is_production:
         rehearsed = [plan for plan in due.values() if plan.progress.is_restored and not plan.progress.is_production]
         ended |= _end_rehearsals(stored, rehearsed, operator)
     # An application may not start without another stack, such as a proxy without the servers behind it.
     failed = {name: replace(job, after=()) for name, job in jobs.items() if ended[name].code == 1}
     if failed.keys() < jobs.keys():
-        ended |= children.run_all("try again, now that the other stacks are back", failed, operator)
+        for name, end in children.ends_of("try again, now that the other stacks are back", failed, operator):
+            ended[name], progress[name] = end, _progressed(due[name], progress[name], end, options)
+            _record(stored, progress)
     progress |= {name: _progressed(due[name], progress[name], end, options) for name, end in ended.items()}
     _record(stored, progress)
     outcomes = [_outcome(plan, ended.get(plan.member.name), options) for plan in plans]
@@ -66,7 +72,7 @@ def run(stored: Machine, plans: Sequence[StackRestore], options: Options, operat
         outcomes += [Outcome(name=name, code=3, summary="not restored: it was not protected") for name in lacking]
     if options.is_production:
         back = [plan for name, plan in due.items() if progress[name].is_production]
-        outcomes += _protect(stored, back, backup, options, operator)
+        outcomes += _protect(stored, back, operator)
     return outcomes
 
 
@@ -214,28 +220,30 @@ def _observed(plan: StackRestore) -> Outcome:
     return Outcome(name=name, summary="is back already", details=progress.lacks)
 
 
-def _protect(
-    stored: Machine, back: Sequence[StackRestore], backup: Path, options: Options, operator: Operator
-) -> list[Outcome]:
-    """Let this machine go on with the backups of the stacks that are back. One stack alone takes no index over."""
+def _take_over(stored: Machine, backup: Path, operator: Operator) -> None:
+    """Make this machine the one of the index, before an application runs here. The former one then starts none."""
+    machine = replace(
+        stored,
+        id=secrets.token_hex(8),
+        replaces=stored.id,
+        engine=discovery.engine_id(),
+        backup=str(backup),
+        obstacles={},
+    )
+    awaited = (replace(member, is_awaited=not member.gone_at) for member in stored.members.values())
+    MACHINE.write(HOME, machine.with_members(*awaited))
+    index.write_recovery_file(stored.store)
+    protect.publish(operator)  # A failure holds up no restore. The attempt at the end reports it.
+
+
+def _protect(stored: Machine, back: Sequence[StackRestore], operator: Operator) -> list[Outcome]:
+    """Let this machine go on with the backups of the stacks that are back, if it has taken the index over."""
     present = home.read()
-    if (present and present.store.get(STORE) != stored.store[STORE]) or not (present or options.is_whole):
+    if not (present and present.store.get(STORE) == stored.store[STORE]):
         names = ", ".join(plan.member.name for plan in back if plan.member.step is Step.FILES)
         if names:
-            operator.warn(f"this machine takes no snapshots of {names} yet", "haop protect --all")
+            operator.warn(f"this machine takes no snapshots of {names} yet", "haop protect --all --offsite URL")
         return []
-    if not present:
-        awaited = (replace(member, is_awaited=not member.gone_at) for member in stored.members.values())
-        present = replace(
-            stored,
-            id=secrets.token_hex(8),
-            replaces=stored.id,
-            engine=discovery.engine_id(),
-            backup=str(backup),
-            obstacles={},
-        )
-        MACHINE.write(HOME, present := present.with_members(*awaited))
-        index.write_recovery_file(stored.store)
     new = [plan for plan in back if not present.members.get(plan.member.name, plan.member).is_active]
     arrived = [
         replace(
@@ -255,9 +263,8 @@ def _protect(
             replace(machine.with_members(*arrived), skipped=sorted({*machine.skipped} - projects)), engine, time.time()
         )
     )
-    jobs = {
-        member.name: children.part("resume", {"name": member.name}) for member in arrived if member.step is Step.FILES
-    }
+    restored = [stack.member.name for stack in file_stack.all_of(machine) if RESTORED.exists(stack.records)]
+    jobs = {name: children.part("resume", {"name": name}) for name in restored}
     ended = children.run_all("let the snapshots go on", jobs, operator)
     outcomes = [
         Outcome(name=name, code=3, summary=f"gets no snapshots: {end.problem}", hint=end.hint)

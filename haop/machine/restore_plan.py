@@ -2,7 +2,8 @@
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import product
 from pathlib import Path
 
 from haop.application.mount_limits import is_below, is_in
@@ -45,7 +46,7 @@ class StackRestore:
     member: Member
     progress: Progressed  # Its folder is that of the stack's command.
     after: tuple[str, ...] = ()  # the stacks that bring back a part of its mounts
-    shared: tuple[str, ...] = ()  # that part
+    shared: tuple[str, ...] = ()  # its places that other stacks use, too
     obstacle: str = ""
 
     def line(self) -> str:
@@ -67,19 +68,18 @@ def make(stored: Machine, only: Sequence[str], engine: Engine, begun: BegunResto
     if unknown := [name for name in only if name not in stored.members]:
         raise Refused(f"--only: the machine had no stack {unknown[0]}", hint=f"it had: {', '.join(stored.members)}")
     chosen = [member for member in stored.members.values() if (member.name in only if only else not member.gone_at)]
-    # A stack with a database cannot leave out a mount, and it takes longest. Of the others, a writer comes first.
-    chosen.sort(key=lambda member: (member.step is Step.FILES, -sum(member.mounts.values()), member.name))
+    # A stack with a database takes longest, and its restore refuses a mount that another stack uses already.
+    chosen.sort(key=lambda member: (member.step is Step.FILES, member.name))
     here = {*engine.stacks, *(project.spec.name for project in engine.projects)}
     plans = list[StackRestore]()
     for member in chosen:
         is_here = not here.isdisjoint((member.project, member.cluster))
         progress = begun.stacks.get(member.name)
         if progress and (is_here or not progress.is_restored):  # Else the owner has deleted that rehearsal.
-            plan = StackRestore(member=member, progress=progress)
+            plans.append(StackRestore(member=member, progress=progress))
         else:
-            plan = _new(member, is_here=is_here, earlier=plans, start=start)
-        plans.append(_after(plan, [earlier for earlier in plans if not earlier.obstacle]))
-    return plans
+            plans.append(_new(member, is_here=is_here, earlier=plans, start=start))
+    return [_among(plan, chosen) for plan in plans]
 
 
 def remarks(stored: Machine) -> Iterator[str]:
@@ -127,20 +127,15 @@ def _is_free(folder: str) -> bool:
     return Path(folder).is_dir() and not any(files for _, _, files in os.walk(folder))
 
 
-def _after(plan: StackRestore, earlier: Sequence[StackRestore]) -> StackRestore:
-    """Return the plan behind the stacks that bring back one of its mounts, or the folder around its own."""
-    member, after, shared = plan.member, [*plan.after], []
-    for other in earlier:
-        theirs = [*other.member.mounts, *filter(None, [other.member.folder])]
-        is_inner = other.member.folder and is_below(member.folder, other.member.folder)
-        # An outer stack has left the inner one's folder out, and a mount of all of /srv or of / proves nothing.
-        outside = (mount for mount in member.mounts if not (member.folder and is_in(mount, member.folder)))
-        common = [
-            mount for mount in outside if mount in theirs or (other.member.folder and is_in(mount, other.member.folder))
-        ]
-        if common or is_inner:
-            after.append(other.member.name)
-        shared += [mount for mount in common if other.member.mounts.get(mount, True)]
-    return StackRestore(
-        member=member, progress=plan.progress, after=tuple(after), shared=tuple(shared), obstacle=plan.obstacle
-    )
+def _among(plan: StackRestore, chosen: Sequence[Member]) -> StackRestore:
+    """Return the plan behind the stacks that bring back one of its mounts, or a folder around one."""
+    member, after, shared = plan.member, {*plan.after}, set[str]()
+    for other in (other for other in chosen if other.project != member.project):
+        has_own = member.places if chosen.index(member) < chosen.index(other) else ()
+        for mount, place in product((*member.mounts, member.folder), other.places):
+            if is_below(mount, place) or (mount == place and mount not in has_own):
+                after.add(other.name)
+        for mount, place in product(filter(None, (*other.mounts, other.folder)), member.places):
+            if is_in(mount, place) or any(is_in(place, theirs) for theirs in other.places):
+                shared.add(place)
+    return replace(plan, after=tuple(sorted(after)), shared=tuple(sorted(shared)))

@@ -55,7 +55,7 @@ class Request:
     time: datetime | None = None
     name: str | None = None  # of a restore point
     store_time: datetime | None = None
-    shared: tuple[str, ...] = ()  # the paths and volumes that another stack brings back
+    shared: tuple[str, ...] = ()  # its places that other stacks use, too
 
 
 def repository_of(member: Member, store_time: datetime | None = None) -> FileRepository:
@@ -79,16 +79,17 @@ def run(request: Request, operator: Operator) -> RestoreOutcome:
     """Restore the files, the images, the dumps and the containers. It goes on if it is repeated."""
     member, checks = request.member, Preflight(Kind.STACK, operator)
     target, repository = Target(time=request.time, name=request.name), repository_of(member, request.store_time)
+    if not Stack(ComposeProject(name=member.project, folder="", files=())).observe().containers:
+        STORE_RESTORE.remove(member.records)  # The owner may have deleted what an earlier call has restored.
     begun = STORE_RESTORE.read_if_intact(member.records)
     stored = refilled(choose(repository, member, target, operator), operator)
     manifest, snapshot = stored.manifest, stored.chosen.snapshot
     project = project_at(manifest, request.folder)
-    planned = _plan(stored, project, request.shared)
+    planned = files.plan_within(stored, ComposeLocation.of(project), mount_limits.of_machine(OwnFiles(), project, ()))
     checks.check_files(stored.chosen, manifest)
     problems = [f"{path} was not restored: it is {why} here" for path, why in planned.declined.items()]
     if not (begun and begun.snapshot == snapshot.id):
-        planned.require_unused()
-        if not (differences := planned.run(operator) if planned.places else ()):
+        if not (differences := _restore_files(planned, request.shared, checks, operator)):
             STORE_RESTORE.write(
                 member.records, StoreRestore(url="", digest="", is_new_cluster=False, snapshot=snapshot.id)
             )
@@ -105,7 +106,7 @@ def run(request: Request, operator: Operator) -> RestoreOutcome:
     restored, command = [f"the files of {choice.moment(snapshot.began)}"], start_command(project, manifest)
     if checks.is_amiss:
         checks.missing("the application may not fit its files, and was not started")
-        return checks.outcome(restored, f"see to what is missing; then: {command}")
+        return checks.outcome(restored, f"see to what is missing; then: {command} && haop protect --all")
     if not request.starts:
         return checks.outcome(restored, f"once it runs, it may send real mail; to start it: {command}")
     _start(project, manifest, checks, operator)
@@ -159,10 +160,15 @@ def _start(project: ComposeProject, manifest: Manifest, checks: Preflight, progr
     checks.note("the application runs")
 
 
-def _plan(stored: StoredFiles, project: ComposeProject, shared: Collection[str]) -> FileRestore:
-    limits = mount_limits.of_machine(OwnFiles(), project, ())
-    planned = files.plan_within(stored, ComposeLocation.of(project), limits)
-    own = [
-        place for place in planned.places if not any(mount_limits.is_in(place.mount.location, path) for path in shared)
-    ]
-    return replace(planned, places=own)
+def _restore_files(planned: FileRestore, shared: Collection[str], checks: Preflight, progress: Progress) -> list[str]:
+    """Restore the places, and return how they differ from the snapshot.
+
+    Another stack may have brought a shared place back, and may run on it. That place only gets the files that it lacks.
+    """
+    own = replace(planned, places=[place for place in planned.places if place.mount.location not in shared])
+    common = replace(planned, places=[place for place in planned.places if place.mount.location in shared])
+    own.require_unused()
+    differences = [*own.run(progress)] if own.places else []
+    for difference in common.run(progress) if common.places else ():
+        checks.note(f"it shares a mount with another stack; {difference}")
+    return differences

@@ -42,7 +42,7 @@ def test_three_stacks_return_after_a_loss_and_move_without_one(folder, monkeypat
     with machines(folder, monkeypatch) as ((first, second, third), store):
         old, clients = Server(first), Clients(stacks.THREE)
         old.prepare()
-        for stack in (*stacks.THREE, stacks.proxy([*clients.acknowledged], is_haproxy=False)):
+        for stack in (*stacks.THREE, stacks.proxy([*clients.acknowledged])):
             old.install(stack)
         with clients.writing(first):
             clients.await_entries(clients.acknowledged)
@@ -92,7 +92,7 @@ def install_nine(server, store):
     build_mariadb()
     server.host.load([MARIADB_IMAGE, build_test_image("mediawiki"), stacks.OLD_POSTGRES, stacks.PYTHON])
     server.prepare()
-    for stack in (*stacks.TEN, stacks.proxy([stack.name for stack in (*stacks.TEN, stacks.LATE)], is_haproxy=True)):
+    for stack in (*stacks.TEN, stacks.proxy([stack.name for stack in (*stacks.TEN, stacks.LATE)])):
         server.install(stack)
     server.succeeds(f"-C /srv/{stacks.ADOPTED.name} adopt db --yes")
     with released(RELEASE) as release:

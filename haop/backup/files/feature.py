@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from haop.backup.files.task import Task
     from haop.system.dialogue import Operator
 
-_LOOK_SECONDS, _RECONNECT_SECONDS = 30.0, 5.0
+_LOOK_SECONDS = 30.0
 _START_SECONDS = 30.0  # A deployment makes a snapshot due while the image may still be creating an empty database.
 
 
@@ -269,14 +269,10 @@ def _run_schedule(cluster: Cluster, until: threading.Event) -> None:
 def _record_starts(cluster: Cluster, until: threading.Event) -> None:
     from haop.backup.files import starts
 
-    since = time.time()
-    while not until.is_set():
+    for event in starts.events(until):
         with suppress(HaopError):  # Other threads report a Docker that does not answer.
-            for event in starts.events(since, until):
-                since = event["timeNano"] / 1e9
-                if task := task_of(cluster):
-                    starts.record(event, task.stack, cluster.project.records)
-        until.wait(_RECONNECT_SECONDS)
+            if task := task_of(cluster):
+                starts.record(event, task.stack, cluster.project.records)
 
 
 def _report_to_health_check(cluster: Cluster, task: Task) -> None:

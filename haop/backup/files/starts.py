@@ -4,6 +4,7 @@ Docker overwrites that time at each restart, and forgets a container of `docker 
 """
 
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
@@ -12,13 +13,25 @@ from typing import Any
 from haop.application.stack import Stack
 from haop.backup.files.records import STARTS, Start
 from haop.clients.docker import engine
+from haop.errors import HaopError
 
 _COMPOSE = "com.docker.compose"
 _MOST_STARTS = 200
+_RECONNECT_SECONDS = 5.0
 
 
-def events(since: float, until: threading.Event) -> Iterator[Mapping[str, Any]]:
-    """Yield Docker's event for each start of a container of Compose, until the event is set or Docker ends."""
+def events(until: threading.Event) -> Iterator[Mapping[str, Any]]:
+    """Yield Docker's event for each start of a container of Compose, until the event is set."""
+    since = time.time()
+    while not until.is_set():
+        with suppress(HaopError):  # Other threads report a Docker that does not answer.
+            for event in _events_since(since, until):
+                since = event["timeNano"] / 1e9
+                yield event
+        until.wait(_RECONNECT_SECONDS)
+
+
+def _events_since(since: float, until: threading.Event) -> Iterator[Mapping[str, Any]]:
     filters = {"type": "container", "event": "start", "label": f"{_COMPOSE}.oneoff"}
     with closing(engine.connect()) as client, engine.translate_errors("follow the starts of containers"):
         stream = client.events(since=int(since), filters=filters, decode=True)

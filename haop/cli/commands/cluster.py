@@ -23,7 +23,7 @@ _CARRY_EDITS = (
     "Write into haop.toml what was changed by ALTER SYSTEM, or in the Compose service of an adopted database. "
     "A terminal asks; --yes alone carries the settings that need no restart."
 )
-_ACCEPT_LOSS = "Over several hosts: start although a host that does not answer may have later data."
+_ACCEPT_LOSS = "Over several hosts, or with --all after a move: start although another one may have later data."
 
 
 def register(app: typer.Typer) -> None:
@@ -101,9 +101,9 @@ def up(
     if all_stacks or stack:
         from haop.cli.commands import protect_machine as machine
 
-        if prune or accept_loss or carry_edits:
+        if prune or carry_edits or (accept_loss and stack):
             raise Refused("that option is for the nodes of one cluster", hint="give it in that cluster's folder")
-        machine.up(stack, Terminal(yes), as_json=as_json)
+        machine.up(stack, Terminal(yes), accepts_loss=accept_loss, as_json=as_json)
         return
     from haop.cli.output import cluster as results
     from haop.cli.output import status

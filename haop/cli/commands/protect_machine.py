@@ -25,7 +25,7 @@ from haop.cli.options import become_owner, folder
 from haop.cli.output import machine as screens
 from haop.cli.output import show
 from haop.core.project import location
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.machine import alerts, discovery, guard_container, home, index, members, move, plan
 from haop.machine import protect as steps
 from haop.machine.discovery import Engine
@@ -75,7 +75,7 @@ def protect(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run
     may_ask = is_on_terminal() and not (terminal.assumes_yes or dry_run or as_json)
     become_owner(HOME)
     present = home.read()
-    _require_not_moved()
+    home.require_not_moved()
     machine = _with_store(
         present or Machine(id=secrets.token_hex(8), backup="", is_whole=False),
         request,
@@ -88,7 +88,7 @@ def protect(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run
     guard_container.jobs_of(machine).provide_image(terminal)
     with terminal.step("examine each stack"):
         only, exclude = [request.stack] if request.stack else None, _exclusions(request, engine)
-        stacks = plan.make(machine, engine, only, exclude, present.store if present else {})
+        stacks = plan.make(machine, engine, only, exclude)
     if not stacks and request.stack:
         raise Refused(f"{request.stack.removeprefix('/')} has no container", hint="start it; then repeat this command")
     show(screens.plan(plan.Plan(machine=machine, engine=engine, stacks=stacks).lines(), is_last=dry_run), as_json)
@@ -105,6 +105,8 @@ def protect(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run
     )
     home.create()
     with home.held(HOME, "protect"), on_interrupt(terminal.remark, lambda: "to go on, run the same command again"):
+        if (latest := home.read()) and latest.members.keys() - machine.members.keys():
+            raise Refused("a stack has joined since the plan was made", hint="repeat this command")
         is_file_new = bool(machine.store) and index.write_recovery_file(machine.store)
         outcomes = steps.run(plan.Plan(machine=machine, engine=engine, stacks=stacks), terminal, earlier.alerts)
         guard_container.start(home.require(), terminal)
@@ -127,10 +129,11 @@ def undo(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run: b
         place = stack.member.store.get(STORE) or stack.archive.repository
         lines = [f"end the snapshots of {stack.member.name}; those in {place} stay until you delete them there"]
     else:
+        state = "stay stopped, also after a reboot" if MOVE.exists(HOME) else "keep running"
         added = ", ".join(member.name for member in machine.members.values() if member.is_added) or "no stack"
         lines = [
             f"remove the machine's guard, and haop's containers, folder and roles from {added}",
-            "a stack that had its own project before keeps it; the applications keep running, and all backups stay",
+            f"a stack that had its own project before keeps it; the applications {state}, and all backups stay",
         ]
     show(screens.plan(lines, is_last=dry_run), as_json)
     if dry_run:
@@ -144,10 +147,10 @@ def undo(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run: b
     show(screens.result(outcomes, left), as_json)
 
 
-def up(stack: FileStack | None, terminal: Terminal, *, as_json: bool) -> None:
+def up(stack: FileStack | None, terminal: Terminal, *, accepts_loss: bool, as_json: bool) -> None:
     """Apply one stack's `haop.toml`; or bring all stacks up to this haop, which also ends a planned move."""
     if stack:
-        _require_not_moved()
+        home.require_not_moved()
         with home.held(stack.records, "up"):
             stack = steps.refresh(stack, terminal)
         if not home.running_command(HOME):  # Else this is a part of `haop up --all`.
@@ -160,7 +163,7 @@ def up(stack: FileStack | None, terminal: Terminal, *, as_json: bool) -> None:
         home.create()
         outcomes = []
         if MOVE.exists(HOME):
-            index.publish()  # It refuses once the new machine is production.
+            _require_production(terminal, accepts_loss=accepts_loss)
             terminal.confirm("This machine was stopped for a move. Start its applications again?")
             outcomes = move.go_back(terminal)
         outcomes = outcomes or steps.up(terminal)
@@ -168,9 +171,15 @@ def up(stack: FileStack | None, terminal: Terminal, *, as_json: bool) -> None:
     show(screens.result(outcomes), as_json)
 
 
-def _require_not_moved() -> None:
-    if MOVE.exists(HOME):
-        raise Refused("this machine is stopped for a move", hint=Hint("to run it again: haop up --all", "up"))
+def _require_production(terminal: Terminal, *, accepts_loss: bool) -> None:
+    """Refuse the way back of a move once the new machine is production. A store that fails does not block it."""
+    try:
+        index.publish(takes_back=accepts_loss)
+    except index.Superseded as error:
+        hint = Hint("to give up all that was written there, stop it; then: haop up --all --accept-loss", "up")
+        raise Refused(error.message, hint=hint) from error
+    except HaopError as error:
+        terminal.warn(f"haop cannot tell whether another machine is production: {error.message}", None)
 
 
 def _with_store(machine: Machine, request: Request, base: Path, *, may_ask: bool, dry_run: bool) -> Machine:
@@ -196,7 +205,8 @@ def _with_store(machine: Machine, request: Request, base: Path, *, may_ask: bool
         machine = stored
     # A new key has to reach the backups of the stacks that are gone, too.
     rekeyed = index.with_store(machine, access) if machine.store.get(STORE) == access.url else machine
-    return replace(rekeyed, store=access.variables, engine=engine)
+    former = sorted({*machine.former_stores, members.root_of(machine.store)} - {"", members.root_of(access.variables)})
+    return replace(rekeyed, store=access.variables, former_stores=former, engine=engine)
 
 
 def _with_choice(machine: Machine, request: Request, engine: Engine, base: Path) -> Machine:

@@ -7,11 +7,10 @@ from haop.cli.dialogue import Terminal
 from haop.cli.options import become_owner
 from haop.cli.output import machine as screens
 from haop.cli.output import show
-from haop.errors import Refused
 from haop.machine import children, discovery, home, members, move
 from haop.machine import drill as drills
 from haop.machine.children import Outcome
-from haop.machine.records import HOME, MOVE, RECOVERY_FILE
+from haop.machine.records import HOME, RECOVERY_FILE
 from haop.model.hint import Hint
 from haop.system.dialogue import on_interrupt
 
@@ -22,20 +21,15 @@ def back_up(terminal: Terminal, *, full: bool, stops_applications: bool, as_json
     """Back each stack up; for a planned move, after the applications have stopped."""
     become_owner(HOME)
     engine = discovery.discover(home.require())
-    with home.held(HOME, "backup"), queue.turn():
+    with home.held(HOME, "backup"), queue.awaited_turn(terminal):
         machine = home.update(lambda present: members.followed(present, engine, time.time()))
         names = [project.removeprefix("/") for project in machine.unprotected]
         lacking = [Outcome(name=name, code=3, summary="not protected", hint="haop protect --all") for name in names]
         if not stops_applications:
-            _require_running()
+            home.require_not_moved()
             show(screens.result([*move.back_up(machine, terminal, full=full), *lacking]), as_json)
             return
-        if without_store := [member.name for member in machine.active if not member.store]:
-            hint = "haop protect --all" + ("" if machine.store else " --offsite URL")
-            raise Refused(f"a move goes through the offsite store, which lacks {', '.join(without_store)}", hint=hint)
-        if names:
-            hint = "protect it: haop protect --all; or leave it out: haop protect --all --skip NAME"
-            raise Refused(f"a move would lose what is not protected: {', '.join(names)}", hint=hint)
+        move.require_movable(machine, engine)
         lines = [
             f"stop {', '.join(member.name for member in machine.active)}, so that no reboot starts them",
             "take a last backup of each, and wait until the store has it; if one fails, all start again",
@@ -58,14 +52,9 @@ def back_up(terminal: Terminal, *, full: bool, stops_applications: bool, as_json
 def drill(*, as_json: bool) -> None:
     """Prove that the one recovery file brings each stack back."""
     become_owner(HOME)
-    _require_running()
-    with queue.turn():
-        outcomes = drills.of_machine(Terminal())
+    home.require_not_moved()
+    with queue.awaited_turn(terminal := Terminal()):
+        outcomes = drills.of_machine(terminal)
     verdicts = {0: "PASSED  a lost machine comes back", 5: "INCONCLUSIVE  not each stack was restored"}
     verdict = verdicts.get(children.exit_code(outcomes), "MISSED  a lost machine would not come back whole")
     show(screens.result(outcomes, [f"{verdict} from {RECOVERY_FILE.path(HOME)}"]), as_json)
-
-
-def _require_running() -> None:
-    if MOVE.exists(HOME):
-        raise Refused("this machine is stopped for a move", hint=_WAY_BACK)

@@ -51,12 +51,13 @@ def _protect(request: Request) -> Answer:
     """Select the mounts of a stack without a project, and take its snapshot."""
     stack = _file_stack(request)
     with home.held(stack.records, "protect"):
-        snapshots.take_snapshot(protect.refresh(stack, _OPERATOR).task(), (), "", _OPERATOR)
+        _resume(request)
+        snapshots.take_snapshot(_file_stack(request).task(), (), "", _OPERATOR)
     return _DONE
 
 
 def _resume(request: Request) -> Answer:
-    """Let the snapshots of a restored stack go on. The first one notices a mount that lacks the restored files."""
+    """Let a stack's snapshots go on. After a restore, the first one notices a mount that lacks the restored files."""
     stack = protect.refresh(_file_stack(request), _OPERATOR)
     if restored := RESTORED.read(stack.records):
         setup.expect(stack.status, restored.manifest, restored.ended)

@@ -79,6 +79,7 @@ def status(
 
 def take_snapshot(stack: FileStack, name: str, *, full: bool) -> None:
     """Take a snapshot; with a name, as a restore point."""
+    home.require_not_moved()
     task = stack.task()
     task.repository.provide_image(Terminal())
     show(commands.take_snapshot(task, (), name, Terminal(), full=full))

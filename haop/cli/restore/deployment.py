@@ -21,6 +21,7 @@ def open_application(ctx: typer.Context, changing: str | None = None) -> Applica
     if not (stack := open_file_stack(ctx)):
         return Application.of(open_cluster(ctx, changing=changing))
     if changing:
+        home.require_not_moved()
         ctx.with_resource(home.held(stack.records, changing))
     return Application(stack.member.name, stack.task(), stack.records)
 

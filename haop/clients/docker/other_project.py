@@ -26,6 +26,7 @@ class Container:
     service: str
     needs: frozenset[str] = frozenset()  # the services on which it depends
     is_one_off: bool = False  # of `docker compose run`
+    is_removed_at_stop: bool = False  # of `docker run --rm`
     grace_seconds: int = _GRACE_SECONDS
     restart: str = "no"  # as in a Compose file
     state: str = "running"
@@ -123,6 +124,7 @@ def _container(details: Mapping[str, Any], labels: Mapping[str, str]) -> Contain
         service=labels[f"{_LABEL}.service"],
         needs=frozenset(each.partition(":")[0] for each in labels.get(f"{_LABEL}.depends_on", "").split(",") if each),
         is_one_off=labels[f"{_LABEL}.oneoff"] == "True",
+        is_removed_at_stop=details["HostConfig"]["AutoRemove"],
         grace_seconds=_GRACE_SECONDS if grace is None else grace,
         restart=restart,
         state=state["Status"],

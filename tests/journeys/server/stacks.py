@@ -118,30 +118,28 @@ LONE = Stack(
 )
 
 
-def proxy(names, *, is_haproxy):
-    """HAProxy does not start while a server's name is unknown, unless that server has `init-addr`."""
-    keys = {
+def proxy(names):
+    """HAProxy does not start while the first server's name is unknown; the others have `init-addr`."""
+    late = " init-addr last,libc,none"
+    backends = "".join(
+        f"backend {name}\n  http-request replace-path ^/{name}(.*) \\1\n"
+        f"  server app {name}:80 resolvers docker{late * (name != names[0])}\n"
+        for name in names
+    )
+    settings = (
+        "global\n  maxconn 100\n"
+        "defaults\n  mode http\n  timeout connect 2s\n  timeout client 30s\n  timeout server 30s\n"
+        "resolvers docker\n  nameserver dns 127.0.0.11:53\n"
+        f"frontend web\n  bind :{PORT}\n  use_backend %[path,field(2,/)]\n{backends}"
+    )
+    service = {
+        "image": PROXY,
+        "command": ["haproxy", "-f", "/settings/proxy"],
+        "stop_signal": "SIGTERM",
         "ports": [f"{PORT}:{PORT}"],
         "networks": ["web"],
         "volumes": ["./settings:/settings:ro", "certificates:/data"],
     }
-    if is_haproxy:
-        late = " resolvers docker init-addr last,libc,none"
-        backends = "".join(
-            f"backend {name}\n  http-request replace-path ^/{name}(.*) \\1\n"
-            f"  server app {name}:80{' resolvers docker' if name == names[0] else late}\n"
-            for name in names
-        )
-        settings = (
-            "defaults\n  mode http\n  timeout connect 2s\n  timeout client 30s\n  timeout server 30s\n"
-            "resolvers docker\n  nameserver dns 127.0.0.11:53\n"
-            f"frontend web\n  bind :{PORT}\n  use_backend %[path,field(2,/)]\n{backends}"
-        )
-        service = {**keys, "image": PROXY, "command": ["haproxy", "-f", "/settings/proxy"], "stop_signal": "SIGTERM"}
-    else:
-        settings = "".join(f"P:/{name}/:http://{name}/\n" for name in names)
-        command = ["/bin/busybox", "httpd", "-f", "-p", str(PORT), "-c", "/settings/proxy"]
-        service = {**keys, "image": BUSYBOX, "init": True, "command": command}
     return Stack("proxy", FILES, {"proxy": service}, {"settings/proxy": settings})
 
 
