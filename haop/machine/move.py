@@ -15,6 +15,7 @@ from haop.backup.files import commands as snapshots
 from haop.backup.files import path_users
 from haop.backup.files.feature import ClusterBackups, task_of
 from haop.backup.files.protocol import MOVED
+from haop.backup.files.records import SELECTION
 from haop.backup.files.task import Task
 from haop.backup.service import OffsiteStore
 from haop.backup.store import hooks
@@ -23,7 +24,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down
 from haop.core.project import guard_hold
 from haop.errors import Degraded, HaopError, Refused
-from haop.machine import children, discovery, findings, guard_container, home, index, protect
+from haop.machine import children, discovery, file_stack, findings, guard_container, home, index, protect
 from haop.machine.children import Job, Outcome
 from haop.machine.discovery import Engine
 from haop.machine.records import HOME, MOVE, Machine, Member, Step
@@ -151,13 +152,16 @@ def _jobs(machine: Machine, request: Mapping[str, bool], stopped: Mapping[str, M
 
 def _stop_applications(machine: Machine, engine: Engine, operator: Operator) -> dict[str, dict[str, str]]:
     """Record the running containers, keep them from starting at a boot, and stop all but the databases' own."""
+    with operator.step("wait for any running snapshot") as report, ExitStack() as turns:
+        for stack in (stack for stack in file_stack.all_of(machine) if SELECTION.exists(stack.records)):
+            turns.enter_context(snapshots.in_turn(stack.task(), report))
+        guard_container.stop()  # A job that it left behind would hold up the last snapshot for a minute.
     stopped, members = MOVE.read(HOME) or {}, [member for member in machine.active if member.project in engine.stacks]
     for member in members:
         with other_project.opened(member.project) as docker:
             running = {c.id: c.restart for c in docker.containers() if c.runs and not c.is_one_off}
         stopped[member.name] = {**running, **stopped.get(member.name, {})}
     MOVE.write(HOME, stopped)
-    guard_container.stop()
 
     def stop(member: Member) -> None:
         with other_project.opened(member.project) as docker:

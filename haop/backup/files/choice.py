@@ -11,7 +11,17 @@ from haop.application.mount_limits import is_in
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.files.manifest import ROOT, Manifest
-from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.backup.files.protocol import (
+    MOVED,
+    NAME,
+    PAIRED,
+    PREVIOUS,
+    PREVIOUS_END,
+    REHEARSAL,
+    REPAIRED,
+    WAL_POSITION,
+    Snapshot,
+)
 from haop.backup.layout import PROVISIONAL
 from haop.backup.repository import Repository, local_time
 from haop.errors import Refused
@@ -119,7 +129,8 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
             return at_time(snapshots, backups.ended.timestamp())
         followed = {each.tags.get(PREVIOUS) for each in snapshots}
         last = [each for each in snapshots if each.id not in followed][-1]
-        return Choice(last, until=max(end.timestamp(), last.ended), fuller=_fuller(snapshots, last))
+        until = max(end.timestamp(), last.ended)
+        return Choice(last, until=until, is_exact=MOVED in last.tags, fuller=_fuller(snapshots, last))
     route = choice.find_route(backups, target, end)
     if not target.name:
         limit = backups.ended.timestamp() if backups.ended else math.inf
