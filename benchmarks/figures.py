@@ -288,6 +288,20 @@ TABLES = {
         },
         unshown=("limit", "columns"),
     ),
+    "whole_machine": Table(
+        "",
+        {"measured": "ten stacks", "beside": "beside", "ratio": "ratio"},
+        {
+            "memory": (
+                "idle memory that haop adds, beside 0.6.0's for one stack",
+                ("{:.0f} MiB", "{:.0f} MiB", "{:.1f}"),
+            ),
+            "processor": ("idle processor time in an hour, likewise", ("{:.0f} s", "{:.0f} s", "{:.1f}")),
+            "networks": ("networks that haop adds, likewise", "{:.0f}"),
+            "list": ("`haop list`, beside one `haop status`", ("{:.2f} s", "{:.2f} s", "{:.1f}")),
+            "restore": ("the restore, beside the sum of ten with `--only`", ("{:.0f} s", "{:.0f} s", "{:.2f}")),
+        },
+    ),
 }
 
 

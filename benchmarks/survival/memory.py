@@ -19,7 +19,7 @@ def idle_mebibytes(deployment: Plain) -> float:
     samples = []
     for _ in range(_SAMPLES):
         time.sleep(1)
-        samples.append(sum(_kibibytes(each) for machine in deployment.machines for each in _processes(machine)) / 1024)
+        samples.append(sum(kibibytes(each) for machine in deployment.machines for each in _processes(machine)) / 1024)
     return statistics.median(samples)
 
 
@@ -32,7 +32,7 @@ def _processes(machine: Machine) -> Iterator[psutil.Process]:
                 yield from process.children(recursive=True)
 
 
-def _kibibytes(process: psutil.Process) -> int:
+def kibibytes(process: psutil.Process) -> int:
     """Return the proportional set size without shared memory, or 0 if the process has ended.
 
     PostgreSQL's shared buffers count as far as they are filled, and a restart empties them. With them, the figure would

@@ -150,7 +150,7 @@ class FileStack:
             if not home.running_command(self.records):
                 yield Finding(
                     code="interrupted",
-                    severity=Severity.ERROR,
+                    severity=Severity.WARNING,
                     message=f"interrupted: haop restore {command}, which may have stopped the application",
                     hint=Hint(f"repeat it: haop restore {command}", "restore"),
                 )

@@ -8,7 +8,7 @@ from haop.machine import index, members
 from haop.machine.discovery import Engine
 from haop.machine.records import HOME, INDEXED, MOVE, Indexed, Machine, Member, Obstacle, Step
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint
+from haop.model.hint import Hint, in_folder, only_up
 from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 
 _NOTICE_SECONDS = 3600
@@ -25,17 +25,25 @@ def of_machine(machine: Machine, engine: Engine, now: float) -> Iterator[Finding
     for project in members.unprotected(machine, engine):
         name, obstacle = project.removeprefix("/"), obstacle_of(project, machine, engine)
         if obstacle:
-            yield _warning("stack-unprotected", name, f"{name} is not protected: {obstacle.message}", obstacle.hint)
+            yield _warning(
+                name,
+                code="stack-unprotected",
+                message=f"{name} is not protected: {obstacle.message}",
+                hint=obstacle.hint,
+            )
         else:
             message = f"{name} is not protected yet, and joins by itself once it has run for an hour"
             yield replace(
-                _warning("stack-waiting", name, message, f"to protect it now: {_ALL}"), severity=Severity.INFO
+                _warning(name, code="stack-waiting", message=message, hint=f"to protect it now: {_ALL}"),
+                severity=Severity.INFO,
             )
     for member in machine.members.values():
         yield from _of_member(member, machine, engine, now)
     if (indexed := INDEXED.read(HOME) or Indexed()).problem and machine.store:
         hint = "if this machine is not production: haop protect --all --undo" if indexed.is_superseded else _UP
-        yield _warning("machine-index", None, f"the store lacks this machine's index: {indexed.problem}", hint)
+        yield _warning(
+            None, code="machine-index", message=f"the store lacks this machine's index: {indexed.problem}", hint=hint
+        )
 
 
 def obstacle_of(project: str, machine: Machine, engine: Engine) -> Obstacle | None:
@@ -46,14 +54,16 @@ def obstacle_of(project: str, machine: Machine, engine: Engine) -> Obstacle | No
     if project in machine.obstacles:
         return machine.obstacles[project]
     if any(member.project == project and member.step is not Step.FILES for member in machine.members.values()):
-        return Obstacle("its project of haop is gone", f"to protect it again: {_ALL}; {skip}")
+        return Obstacle("its project was removed", f"to protect it again: {_ALL}; {skip}")
     return None
 
 
 def stopped_for_move() -> Finding:
     """Return the finding of a machine after `haop backup --all --stop-applications`."""
     message = "the applications and their backups are stopped for a move"
-    return _warning("machine-stopped", None, message, Hint("to run them here again: haop up --all", "up"))
+    return _warning(
+        None, code="machine-stopped", message=message, hint=Hint("to run them here again: haop up --all", "up")
+    )
 
 
 def guard_absent() -> Finding:
@@ -101,7 +111,9 @@ def without_files(member: Member, engine: Engine) -> Iterator[Finding]:
         hint = (
             f"haop -C {shlex.quote(member.root)} protect --backup-files; or leave it out: {_ALL} --skip {member.name}"
         )
-        yield _warning("stack-unprotected", member.name, f"only the database of {member.name} is backed up", hint)
+        yield _warning(
+            member.name, code="stack-unprotected", message=f"only the database of {member.name} is backed up", hint=hint
+        )
 
 
 def is_gap(finding: Finding) -> bool:
@@ -113,7 +125,9 @@ def _of_member(member: Member, machine: Machine, engine: Engine, now: float) -> 
     name = member.name
     if member.is_awaited:
         hint = Hint("repeat haop restore machine with the recovery file and --production", "restore")
-        yield _warning("stack-unprotected", name, f"{name} has not come back from the store yet", hint)
+        yield _warning(
+            name, code="stack-unprotected", message=f"{name} has not come back from the store yet", hint=hint
+        )
     if not member.is_active:
         return
     if 0 <= now - member.joined_at < _NOTICE_SECONDS:
@@ -121,12 +135,17 @@ def _of_member(member: Member, machine: Machine, engine: Engine, now: float) -> 
         message = f"the new stack {name} has joined the backups, and the recovery file stays valid"
         yield Finding(code="stack-joined", severity=Severity.INFO, node=name, message=message, hint=step)
     if machine.store and not member.store:
-        yield _warning("stack-unprotected", name, f"{name} has no offsite store", _ALL)
+        yield _warning(name, code="stack-unprotected", message=f"{name} has no offsite store", hint=_ALL)
     yield from without_files(member, engine)
     if any(project.id == member.id and not project.has_guard for project in engine.projects):
-        hint = Hint(f"haop -C {shlex.quote(member.root)} up", "up")
-        yield _warning("stack-unprotected", name, f"the guard of {name} does not run, so it sends no alerts", hint)
+        hint = in_folder(only_up(), member.root)
+        yield _warning(
+            name,
+            code="stack-unprotected",
+            message=f"the guard of {name} does not run, so it sends no alerts",
+            hint=hint,
+        )
 
 
-def _warning(code: str, stack: str | None, message: str, hint: str) -> Finding:
+def _warning(stack: str | None, *, code: str, message: str, hint: str) -> Finding:
     return Finding(code=code, severity=Severity.WARNING, node=stack, message=message, hint=hint)

@@ -165,7 +165,7 @@ def _join(project: str, machine: Machine) -> None:
     docker, installation = Docker(), INSTALLATION.read(HOME)
     try:
         if not installation:
-            raise HaopError("the guard does not know where haop is installed")  # noqa: TRY301 - it is recorded below
+            raise HaopError("the guard does not know the path of the command haop")  # noqa: TRY301 - it is recorded below
         with closing(docker.client):
             image = guard_container.jobs_of(machine).image(docker)
         on_host.join(project, installation, image)

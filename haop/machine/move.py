@@ -28,6 +28,7 @@ from haop.machine import children, discovery, file_stack, findings, guard_contai
 from haop.machine.children import Job, Outcome
 from haop.machine.discovery import Engine
 from haop.machine.records import HOME, MOVE, Machine, Member, Step
+from haop.model.hint import Hint
 from haop.model.service import State
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS
@@ -200,7 +201,7 @@ def _start(member: Member, stopped: Mapping[str, Mapping[str, str]]) -> Outcome:
         names: Collection[str] = {container.service for container in containers}
         services.require_running(ComposeProject(name=member.project, folder="", files=()), names, (), NO_PROGRESS)
     except HaopError as error:
-        hint = "haop up --all" if code == _NOT_STARTED else error.hint
+        hint = Hint("haop up --all", "up") if code == _NOT_STARTED else error.hint
         return Outcome(name=member.name, code=code, summary=f"does not run again: {error.message}", hint=hint)
     return Outcome(name=member.name, summary="runs again")
 

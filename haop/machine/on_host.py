@@ -36,7 +36,7 @@ def join(project: str, installation: Installation, image: str) -> None:
         "log_config": {"type": "json-file"},
     }
     docker = Docker()
-    with closing(docker.client), translate_errors(f"run haop for {project}"), temporary.named(docker.client, _NAME):
+    with closing(docker.client), translate_errors(f"let {project} join"), temporary.named(docker.client, _NAME):
         code, output = temporary.run(
             docker.client, temporary.create(docker.client, image, argv, host, name=_NAME, user="0")
         )

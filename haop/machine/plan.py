@@ -121,7 +121,7 @@ def make(
             return [_of_stack(stack, member, machine, [*exclude.get(project, ())], _inner(stack, machine, folders))]
         except (HaopError, OSError) as error:
             skip = f"to leave it out: haop protect --all --skip {shlex.quote(stack.name)}"
-            hint = f"{error.hint}; then: haop protect --all" if isinstance(error, HaopError) and error.hint else skip
+            hint = error.hint + "; then: haop protect --all" if isinstance(error, HaopError) and error.hint else skip
             return [StackPlan(member=member, obstacle=Obstacle(one_line(str(error)), hint))]
 
     with ThreadPoolExecutor(4) as pool:

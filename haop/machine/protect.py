@@ -58,7 +58,7 @@ def join(project: str, operator: Operator) -> None:
             obstacle = Obstacle(f"it has {size(large.bytes)}, and over 5 GB wait for your answer", hint)
             stacks = [replace(large, obstacle=obstacle)]
         # The `haop up` that gives a project a store would also apply the edits that its owner has not finished.
-        waits = Obstacle("it has a project of haop without an offsite store", "haop protect --all")
+        waits = Obstacle("its project has no offsite store", "haop protect --all")
         stacks = [replace(stack, obstacle=waits) if stack.found else stack for stack in stacks]
         stacks = [replace(stack, member=replace(stack.member, joined_at=time.time())) for stack in stacks]
         run(Plan(machine=machine, engine=engine, stacks=stacks), operator)

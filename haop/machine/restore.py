@@ -3,7 +3,6 @@
 import os
 import pwd
 import secrets
-import shlex
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -24,6 +23,7 @@ from haop.machine.children import Ended, Job, Outcome
 from haop.machine.records import HOME, MACHINE, Machine, Member, Step
 from haop.machine.restore_plan import BEGUN, BegunRestore, Progressed, StackRestore
 from haop.machine.restore_stack import RESTORED
+from haop.model.hint import in_folder
 from haop.system.dialogue import Operator
 
 
@@ -190,7 +190,7 @@ def _outcome(plan: StackRestore, ended: Ended | None, options: Options) -> Outco
     if not ended:
         return _observed(plan)
     if not (outcome := ended.document.get("outcome")):
-        hint = f"in {shlex.quote(plan.progress.folder)}: {ended.hint}" if ended.hint and place else ended.hint
+        hint = in_folder(ended.hint, plan.progress.folder) if ended.hint and place else ended.hint
         return Outcome(name=name, code=1, summary=f"failed: {ended.problem}", hint=hint)
     kinds: Mapping[str, str] = {"missing": "missing", "unknown": "unknown", "notes": "note"}
     details = [f"{word}: {remark['message']}" for key, word in kinds.items() for remark in outcome[key]]

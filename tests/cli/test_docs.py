@@ -290,7 +290,7 @@ def test_architecture_page_draws_the_layers_that_the_linter_checks() -> None:
 
 def test_every_package_says_where_to_begin_reading() -> None:
     packages = sorted((ROOT / "haop").glob("*/__init__.py"))
-    assert 10 < len(packages) <= 18, "the architecture page draws them on one screen"
+    assert 10 < len(packages) <= 19, "the architecture page draws them on one screen"
     assert [path.parent.name for path in packages if "Begin with" not in " ".join(path.read_text().split())] == []
 
 

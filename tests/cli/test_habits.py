@@ -127,7 +127,9 @@ def test_json_reports_a_usage_error(haop: Haop, command: str) -> None:
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("command", sorted(set(WITH_JSON) - {"adopt", "protect", "copy", "explain", "list", "report"}))
+@pytest.mark.parametrize(
+    "command", sorted(set(WITH_JSON) - {"adopt", "backup", "protect", "copy", "explain", "list", "report"})
+)
 def test_json_reports_a_bad_configuration(haop: Haop, folder: Path, command: str) -> None:
     (folder / "haop.toml").write_text("[cluster")
     done = haop(*command.split(), *REQUIRED.get(command, ()), "--json")

@@ -1,45 +1,21 @@
 """One command protects a server, and one file brings it back: after its loss, and after a planned move."""
 
-import shlex
 import sys
 import time
-from contextlib import contextmanager
 
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.backup.files.other_databases import MARIADB_IMAGE, build_mariadb
-from tests.conftest import require_hosts
-from tests.core.compose.current_engine import require_engine
-from tests.core.compose.stacks import build_test_image, try_docker
-from tests.journeys.losses import offsite
-from tests.journeys.losses.machine import ENGINE
-from tests.journeys.losses.trial import guard_image
 from tests.journeys.server import stacks
 from tests.journeys.server.clients import Clients
-from tests.journeys.server.server import RECOVERY_FILE, Server
-from tests.journeys.twins import hosts
+from tests.journeys.server.server import RECOVERY_FILE, RESTORE, Server, machines
 from tests.monitoring.receiver import Receiver
-from tests.releases.versions import released
-
-RELEASE = "6e3001bc"  # 0.6.0
-RESTORE = "restore machine machine-recovery.env --production --yes"
-
-
-@contextmanager
-def machines(folder, monkeypatch):
-    """Yield three hosts that are off, and a store."""
-    require_hosts()
-    require_engine()  # for its registry
-    monkeypatch.setattr(hosts, "_COMMAND_SECONDS", 1500)
-    with hosts.prepared(3, ENGINE) as made, offsite.running("sftp", folder, made[0].gateway) as store:
-        yield made, store
 
 
 @pytest.mark.ci
 @pytest.mark.timeout(1500)
-def test_three_stacks_return_after_a_loss_and_move_without_one(folder, monkeypatch):
-    with machines(folder, monkeypatch) as ((first, second, third), store):
+def test_three_stacks_return_after_a_loss_and_move_without_one(folder):
+    with machines(folder) as ((first, second, third), store):
         old, clients = Server(first), Clients(stacks.THREE)
         old.prepare()
         for stack in (*stacks.THREE, stacks.proxy([*clients.acknowledged])):
@@ -58,11 +34,12 @@ def test_ten_stacks_return_after_a_loss_and_move_without_one(folder, monkeypatch
     monkeypatch.setenv("HAOP_TIME_SCALE", "0.1")  # A new stack joins after six minutes.
     everything = (*stacks.TEN, stacks.LATE)
     with (
-        machines(folder, monkeypatch) as ((first, second, third), store),
+        machines(folder) as ((first, second, third), store),
         Receiver(first.gateway).running() as receiver,
     ):
         old, clients = Server(first), Clients(everything, pause=2)
-        install_nine(old, store)
+        old.install_nine()
+        old.protect_with_release(stacks.OF_RELEASE, store)
         addresses = {"NOTIFY_URLS": receiver.url, "HEARTBEAT_URL": receiver.url.replace("json", "http")}
         with clients.writing(first):
             clients.await_entries([stack.name for stack in stacks.TEN])
@@ -83,23 +60,6 @@ def test_ten_stacks_return_after_a_loss_and_move_without_one(folder, monkeypatch
             lost = lose(old, store)
         new = restore(second, lost, clients, everything)
         move(new, third, lost, clients)
-
-
-def install_nine(server, store):
-    """One stack is adopted, and has no store. Another one has its own, from 0.6.0."""
-    if try_docker("image", "inspect", stacks.OLD_POSTGRES).returncode:
-        pytest.skip("needs .ci/more-postgres")
-    build_mariadb()
-    server.host.load([MARIADB_IMAGE, build_test_image("mediawiki"), stacks.OLD_POSTGRES, stacks.PYTHON])
-    server.prepare()
-    for stack in (*stacks.TEN, stacks.proxy([stack.name for stack in (*stacks.TEN, stacks.LATE)])):
-        server.install(stack)
-    server.succeeds(f"-C /srv/{stacks.ADOPTED.name} adopt db --yes")
-    with released(RELEASE) as release:
-        server.host.load([guard_image(release)])
-        variables = " ".join(f"{name}={shlex.quote(value)}" for name, value in store.variables.items())
-        server.run(f"""cd /srv/{stacks.OF_RELEASE.name}
-            {variables} {release.python} -m haop protect db --backup /srv/own --offsite {store.url}-own --yes""")
 
 
 def protect(server, store, **addresses):

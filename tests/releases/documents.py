@@ -18,11 +18,13 @@ from typer.testing import CliRunner
 
 from haop.application.adoption_record import AdoptionRecord
 from haop.backup.changes.model import Columns, Listing, Query, Unread
+from haop.backup.files.protocol import Snapshot
 from haop.backup.files.records import Status
 from haop.backup.repository import Lineage, parse
 from haop.backup.space import Estimate
 from haop.backup.store.setup import StoreResult
 from haop.cli.app import app
+from haop.cli.machine import stack as file_commands
 from haop.cli.output import (
     Result,
     adopt,
@@ -37,6 +39,7 @@ from haop.cli.output import (
     follow,
     guard,
     inventory,
+    machine,
     move,
     offsite_drill,
     outcome,
@@ -62,6 +65,8 @@ from haop.drills.ledger.records import Restoration
 from haop.drills.series import Series, Suite
 from haop.drills.summary import AnomalousRow
 from haop.errors import NoPrimary
+from haop.machine.children import Outcome
+from haop.machine.records import Member, Step
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
@@ -80,7 +85,7 @@ from tests.cli import sample_changes, sample_status
 from tests.drills import sample_reports
 from tests.releases.tour import keys
 from tests.unit.samples import adoption, doctor_facts
-from tests.unit.samples.inventory import INVENTORY
+from tests.unit.samples.inventory import INVENTORY, MACHINE
 from tests.unit.samples.repository import listing as sample_listing
 
 Documents = Iterator[tuple[str, Result | dict]]
@@ -100,7 +105,7 @@ STORE_PLAN = Mock(access=Mock(url=STORE.url), space=SPACE, database_bytes=1, fil
 
 def json_keys() -> set[str]:
     """The lines of golden/json-documents.txt."""
-    groups = (_adopt, _protect, _follow, _backups, _upgrade, _drills, _diagnostics, _others)
+    groups = (_adopt, _protect, _machine, _follow, _backups, _upgrade, _drills, _diagnostics, _others)
     found = {f"{command}: {key}" for group in groups for command, each in group() for key in keys(_printed(each))}
     return {line for line in found if ".parameters." not in line}  # those names are PostgreSQL's
 
@@ -161,6 +166,25 @@ def _protect() -> Documents:
     yield "status", status_document(spec, seen)  # the tour has neither a protected container nor a store
     yield "protect --undo --dry-run", protect.sentence("remove all but the backups", is_last=True)
     yield "protect --undo", protect.undone("shop-db-1", ["the backups"])
+
+
+def _machine() -> Documents:
+    outcomes = [Outcome(name="wiki", summary="protected", details=["a note"])]
+    for command in ("protect", "up", "backup", "drill restore --offsite", "restore machine"):
+        yield f"{command} --all", machine.result(outcomes, ["a note"], ROOT)
+    yield "protect --all --dry-run", machine.plan(["protect wiki"], is_last=True)
+    recorded = Mock(snapshot_at=NOW.timestamp(), dumped=Mock(dumps={"SERVICE": Mock(at=NOW.timestamp())}))
+    stack = Mock(member=Member(name="wiki", step=Step.FILES, project="wiki"), config_path=ROOT, repository=Mock())
+    stack.configure_mock(findings=lambda _: [FINDING], verdict=lambda _: VERDICT, status=Mock(read=lambda: recorded))
+    listing = Mock(snapshots=[Snapshot(id="1", began=1, ended=2, cluster_id="", files=3)])
+    with (
+        patch.object(file_commands, "show") as shown,
+        patch("haop.backup.files.restore.list_snapshots", return_value=listing),
+    ):
+        file_commands.status(stack, as_json=True, needs_guard=False)
+        yield "status (only snapshots)", shown.call_args.args[0]
+        file_commands.list_snapshots(stack, None, as_json=True)
+        yield "backup list (only snapshots)", shown.call_args.args[0]
 
 
 def _follow() -> Documents:
@@ -267,7 +291,7 @@ def _diagnostics() -> Documents:
     event = Event(at=NOW, actor="guard", action="guard failover", outcome="done")
     with patch.object(guard, "observe", return_value=SEEN):
         yield "guard status", guard.result(CLUSTER, Mock(guard=None, state={}, events=[event]))
-    yield "list", inventory.result(INVENTORY)
+    yield "list", inventory.result(replace(INVENTORY, machine=MACHINE))
     with support.folder() as folder:
         path = folder / "report.tar.gz"
         yield "report", report.written(path, archive.write(path, NOW, lambda: [Part("status.json", "{}")]))

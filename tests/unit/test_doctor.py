@@ -381,9 +381,8 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
     codes = [check.code for check in REGISTRY]
     assert len(codes) == len(set(codes))
     assert {case[0] for case in CASES} == set(codes)
-    assert set(codes) == {*catalogue.status_entries(), *catalogue.doctor_entries()} - {"host-silent"}, (
-        "only a notifier sees it"
-    )
+    of_projects = (code for code, entry in catalogue.status_entries().items() if not entry.of_machine)
+    assert set(codes) == {*of_projects, *catalogue.doctor_entries()} - {"host-silent"}, "only a notifier sees it"
 
 
 def test_the_catalogue_has_the_severity_of_each_case() -> None:

@@ -13,13 +13,14 @@ from haop.application.docker_record import DockerRecord
 from haop.backup.config import Offsite
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.records import Status
+from haop.backup.files.task import Task
 from haop.backup.files.worker.restic import Output
 from haop.backup.records import OffsiteDrill
 from haop.backup.store.last_drill import store_digest
 from haop.core.project import load_folder
 from haop.errors import Refused
 from haop.model.application_report import Image
-from haop.restore.drill import database, files, files_worker, schedule, scheduled, summary
+from haop.restore.drill import database, files, files_worker, schedule, summary
 from haop.restore.drill.files_worker import Compare, Comparison
 from haop.restore.drill.production import Relation
 from haop.restore.drill.records import Downloads, OffsiteReport
@@ -67,7 +68,7 @@ def test_drill_that_never_ends_downloads_ever_more_rarely(count, age, may):
 def test_scheduled_drill_waits_for_a_snapshot_that_is_due(changes, waits):
     task = Mock(digest="mounts", containers=lambda: [{"Labels": {"com.docker.compose.service": "app"}, "Id": "1"}])
     task.status.read.return_value = replace(Status(taken_at=1, selection="mounts", versions={"app": "1"}), **changes)
-    assert scheduled.awaits_snapshot(task) is waits
+    assert Task.awaits_snapshot(task) is waits
 
 
 def project_with(folder, *, backup="", offsite="", key="key", password="password"):  # noqa: S107 - of no store

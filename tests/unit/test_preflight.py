@@ -221,7 +221,8 @@ def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, tmp_pa
     monkeypatch.setattr("haop.backup.files.restore.run", lambda *_, **__: done)
     chosen = choice.Choice(Snapshot(id="1", began=1, ended=2, cluster_id="", files=3))
     planned = PathRestore(
-        project=tmp_path,
+        records=tmp_path,
+        project=None,
         request=Mock(path=mount.name),
         repository=Mock(),
         container=Mock(),

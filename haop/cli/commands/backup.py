@@ -64,8 +64,8 @@ def take(
     """
     if ctx.invoked_subcommand:
         return
-    if (stop_applications or as_json) and not all_stacks:
-        raise Refused(f"{'--json' if as_json else '--stop-applications'} needs --all", hint="add it")
+    if any((stop_applications, as_json)) and not all_stacks:
+        raise Refused("--stop-applications and --json need --all", hint="add it")
     if all_stacks:
         from haop.cli.machine import backup as machine
 

@@ -435,7 +435,9 @@ def machine(
     store: Annotated[
         str | None, typer.Argument(metavar="[FILE|URL]", help="The recovery file, or the offsite store.")
     ] = None,
-    production: Annotated[bool, typer.Option("--production", help="It replaces production; else a rehearsal.")] = False,
+    production: Annotated[
+        bool, typer.Option("--production", help="Replace production; alone, end a rehearsal.")
+    ] = False,
     only: Annotated[
         list[str] | None, typer.Option(metavar="NAME", help="Of a whole machine, only this stack; repeatable.")
     ] = None,
@@ -459,16 +461,13 @@ def machine(
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Bring database, files and images of a lost machine into this folder.
-
-    With the file of haop protect --all, each stack returns to its former folder.
+    """Bring back the databases, files and images of a lost machine or stack.
 
     Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 
     \b
     Examples:
-      haop restore machine shop-recovery.env
-      haop restore machine --production    ends a rehearsal
+      haop restore machine machine-recovery.env --production
     """
     from haop.restore.request import MachineRequest, ProductionRequest
 

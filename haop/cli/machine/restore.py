@@ -15,6 +15,7 @@ from haop.machine import discovery, guard_container, home, index, members, resto
 from haop.machine import restore as steps
 from haop.machine.records import HOME, Step
 from haop.machine.restore_plan import BEGUN, BegunRestore, StackRestore
+from haop.model.hint import Hint
 from haop.restore.request import MachineRequest
 from haop.system.dialogue import on_interrupt
 
@@ -42,9 +43,8 @@ def restore(
     of_database = [*_options_of_database(ctx, request, plans)]
     if all(plan.obstacle for plan in plans):
         reasons = "; ".join(plan.line() for plan in plans) or "the machine had no stack"
-        raise Refused(
-            f"nothing can be restored: {reasons}", hint="for one path of a stack that runs here: haop restore file"
-        )
+        hint = Hint("for one path of a stack that runs here: haop restore file", "restore")
+        raise Refused(f"nothing can be restored: {reasons}", hint=hint)
     remarks = [] if request.only else [*restore_plan.remarks(stored)]
     last = f"start the applications, and go on with their backups in {members.root_of(stored.store)}"
     lines = [*(plan.line() for plan in plans), *remarks, last if request.is_production else _REHEARSAL]

@@ -65,6 +65,7 @@ class Entry:
     # For a finding of `haop status` as a check of `haop doctor`: what must answer, and the only runtime that has it.
     needs: Needs = "status"
     runtime: str | None = None
+    of_machine: bool = False  # `haop list` reports it for a whole machine, so it is no check of a project
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -191,7 +191,8 @@ def test_undeclared_files_are_found(project):
 
 
 def test_each_declaration_in_the_source_is_found_and_has_a_path_of_its_own():
-    trees = (ast.parse(text) for text in SOURCES.values() if "about=" in text and "haop.core.state.record" in text)
+    of_projects = (text for path, text in SOURCES.items() if path.parent != Path(haop.__file__).with_name("machine"))
+    trees = (ast.parse(text) for text in of_projects if "about=" in text and "haop.core.state.record" in text)
     calls = (node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call))
     names = [call.args[0].value for call in calls if ast.unparse(call.func) in {"Entry", "Record"}]
     assert sorted(names) == sorted({entry.name for entry in declarations.entries()})

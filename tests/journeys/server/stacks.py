@@ -58,7 +58,7 @@ class Stack:
         services = {name: {"restart": "always", **keys} for name, keys in self.services.items()}
         document = {
             "services": services,
-            "volumes": {name: {} for name in volumes if not name.startswith(".")},
+            "volumes": {name: {} for name in volumes if name[0] not in "./"},
             "networks": {"web": {"external": True}},
         }
         return json.dumps(document, indent=1)

@@ -6,6 +6,7 @@ from haop.diagnostics.inventory.containers import UnprotectedContainer
 from haop.diagnostics.inventory.problem import NO_ANSWER, Problem
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
 from haop.diagnostics.inventory.survey import Inventory
+from haop.diagnostics.inventory.whole_machine import MachineSummary
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.hint import Hint
@@ -33,3 +34,4 @@ INVENTORY = Inventory(
     of_other_users=["mail-ha"],
     docker_problem=NO_ANSWER,
 )
+MACHINE = MachineSummary(findings=WIDEST.findings, gone={"old": "/srv/old"}, skipped=["media"], offsite=WIDEST.offsite)

@@ -47,5 +47,5 @@ def _gaps(facts: Facts, needs: catalogue.Needs) -> Iterator[Gap]:
 CLUSTER = tuple(
     _check(entry)
     for entry in sorted(catalogue.status_entries().values(), key=lambda entry: not entry.blocks_switchover)
-    if entry.code not in _ELSEWHERE
+    if entry.code not in _ELSEWHERE and not entry.of_machine
 )
