@@ -78,7 +78,7 @@ def _idle(servers: Sequence[Server], seconds: int) -> dict[str, list[float]]:
     begun, used, memory = time.monotonic(), [*map(_processor_seconds, servers)], [float("inf")] * len(servers)
     while time.monotonic() - begun < seconds:
         time.sleep(30)
-        memory = [*map(min, memory, map(_mebibytes, servers))]
+        memory = [*map(min, memory, map(_mebibytes, servers), strict=True)]
     share = _HOUR / (time.monotonic() - begun)
     networks = (server.run("docker network ls --format '{{.Name}}'").split() for server in servers)
     return {
