@@ -130,9 +130,9 @@ def undo(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run: b
         lines = [f"end the snapshots of {stack.member.name}; those in {place} stay until you delete them there"]
     else:
         state = "stay stopped, also after a reboot" if MOVE.exists(HOME) else "keep running"
-        added = ", ".join(member.name for member in machine.members.values() if member.is_added) or "no stack"
+        added = ", ".join(member.name for member in machine.members.values() if member.is_added)
         lines = [
-            f"remove the machine's guard, and haop's containers, folder and roles from {added}",
+            "remove the machine's guard" + f", and haop's containers, folder and roles from {added}" * bool(added),
             f"a stack that had its own project before keeps it; the applications {state}, and all backups stay",
         ]
     show(screens.plan(lines, is_last=dry_run), as_json)

@@ -152,7 +152,7 @@ class Plan:
         yield "take a restore point with a snapshot first; the application stops only for the swap"
         if self.discards and not self.request.target:
             yield f"to do this without a question: {overview.command(self.destination.at)} --yes"
-        if self.replaces_data and self.can_keep_data:
+        if self.database and self.can_keep_data:
             yield f"no table's definition has changed, so every row can stay: {_KEEP_DATA}"
 
     @property
