@@ -138,12 +138,12 @@ def _of_member(member: Member, machine: Machine, engine: Engine, now: float) -> 
         yield _warning(name, code="stack-unprotected", message=f"{name} has no offsite store", hint=_ALL)
     yield from without_files(member, engine)
     if any(project.id == member.id and not project.has_guard for project in engine.projects):
-        hint = in_folder(only_up(), member.root)
+        step = in_folder(only_up(), member.root)
         yield _warning(
             name,
             code="stack-unprotected",
             message=f"the guard of {name} does not run, so it sends no alerts",
-            hint=hint,
+            hint=step,
         )
 
 

@@ -132,6 +132,8 @@ class Guard:
 
 def _findings_of(stack: FileStack, engine: Engine) -> list[Finding]:
     member, found = stack.member, engine.stacks.get(stack.member.project)
+    if home.running_command(HOME) and not stack.status.read().snapshot_at:  # That command takes the first snapshot.
+        return []
     return [
         replace(
             problem,

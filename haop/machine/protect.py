@@ -60,8 +60,13 @@ def join(project: str, operator: Operator) -> None:
         # The `haop up` that gives a project a store would also apply the edits that its owner has not finished.
         waits = Obstacle("its project has no offsite store", "haop protect --all")
         stacks = [replace(stack, obstacle=waits) if stack.found else stack for stack in stacks]
-        stacks = [replace(stack, member=replace(stack.member, joined_at=time.time())) for stack in stacks]
-        run(Plan(machine=machine, engine=engine, stacks=stacks), operator)
+        outcomes = run(Plan(machine=machine, engine=engine, stacks=stacks), operator)
+        names = {outcome.name for outcome in outcomes if outcome.code in {0, Degraded.exit_code}}
+        home.update(
+            lambda present: present.with_members(
+                *(replace(member, joined_at=time.time()) for member in present.active if member.name in names)
+            )
+        )
 
 
 def publish(operator: Operator) -> list[Outcome]:

@@ -92,7 +92,9 @@ def test_stacks_come_and_go_and_one_recovery_file_stays_valid(folder, monkeypatc
         server = started(first, PHOTOS)
         server.run("docker exec photos-app-1 sh -c 'echo last >/data/a'")
         server.succeeds(f"{PROTECT} --offsite {store.url}", **store.variables, NOTIFY_URLS=receiver.url)
-        server.run("mkdir /srv/library; truncate --size 6G /srv/library/film; cd /srv/photos; docker compose down -v")
+        server.run(
+            "mkdir /srv/library; fallocate --length 6G /srv/library/film; cd /srv/photos; docker compose down -v"
+        )
         server.install(with_mounts(MEDIA, "/srv/library:/library"))
         server.install(SHOP)
         for text in ("shop has joined", "media is not protected: it has 6"):
