@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
+from haop.application import references
 from haop.clients.docker.compose import reason_without_values, with_usable_builder
 from haop.errors import CommandFailed
 from haop.system import state_file
@@ -110,7 +111,8 @@ def private_file(path: Path, text: str) -> Iterator[None]:
 
 
 def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
-    """Run `docker compose` for the project, and return its output. Raises `CommandFailed`."""
+    """Run `docker compose` for the project, and return its output. Raises `CommandFailed`, and refuses a huge file."""
+    references.require_within_limits(existing_files(project))
     options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]

@@ -2,14 +2,13 @@
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from haop.application import path_origins, yaml_nodes
+from haop.application import path_origins, references
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
-from haop.application.yaml_nodes import Node, YamlError
 from haop.core.project import env_file
 from haop.model import saved_text
 
@@ -31,7 +30,7 @@ def find(project: ComposeProject) -> tuple[list[str], list[str]]:
     pending, contexts = [(each, project.folder) for each in project.files], list[str]()
     while pending:
         file, base = pending.pop()
-        for kind, text in _references(Path(file)):
+        for kind, text in references.of(Path(file)):
             source = _interpolated(text, variables)
             if not source.startswith(("/", "~")):
                 source = path_origins.relative(f"{base}/{source}", project.folder)
@@ -40,30 +39,6 @@ def find(project: ComposeProject) -> tuple[list[str], list[str]]:
                 if kind == "compose":
                     pending.append((site.locate(source), str(Path(site.locate(source)).parent)))
     return files, contexts
-
-
-def _references(file: Path) -> Iterator[tuple[str, str]]:
-    """Yield the kind and the text of each path in a Compose file."""
-    with suppress(OSError, UnicodeError, YamlError):  # Compose has read the files that matter
-        for document in yaml_nodes.parse(saved_text.decode(file.read_bytes())).children:
-            top = document.entries()
-            yield from (("compose", each) for each in _paths(top.get("include"), "path"))
-            yield from (("env", each) for each in _paths(top.get("include"), "env_file"))
-            for service in top["services"].entries().values() if "services" in top else ():
-                keys = service.entries()
-                yield from (("env", each) for each in _paths(keys.get("env_file"), "path"))
-                yield from (("compose", each) for each in _paths(keys.get("extends"), "file"))
-                yield from (("build", each) for each in _paths(keys.get("build"), "context"))
-
-
-def _paths(node: Node | None, key: str) -> Iterator[str]:
-    """Yield the paths of a value that is a path, a mapping with this key, or a list of those."""
-    if node and node.text:
-        yield node.text
-    elif node:
-        for name, each in node.entries().items():
-            if name == key or isinstance(name, int):
-                yield from _paths(each, key)
 
 
 def _interpolated(text: str, variables: Mapping[str, str]) -> str:

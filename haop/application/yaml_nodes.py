@@ -11,10 +11,15 @@ from typing import Any, Literal
 
 _MERGE = "<<"
 _DEEPEST = 100
+MOST_VALUES = 200_000  # with each alias written out
 
 
 class YamlError(Exception):
     """A text is not YAML, or cannot be edited. The message never quotes a value, which may be a secret."""
+
+
+class TooManyValues(YamlError):
+    """Aliases of aliases can make a few lines stand for billions of values."""
 
 
 @dataclass(slots=True, eq=False)
@@ -31,6 +36,7 @@ class Node:
     key: Node | None = None  # only in a mapping
     parent: Node | None = None
     target: Node | None = None  # of an alias, unless its anchor is outside the text
+    size: int = 1  # the number of its values, with each alias written out
 
     @property
     def resolved(self) -> Node:
@@ -74,15 +80,15 @@ def parse(text: str) -> Node:
     # Compose accepts a tab between tokens, and PyYAML does not. A space keeps the offsets.
     spaced = re.sub(r"(?m)\S.*|^[ \t]+(?=#|\r?$)", lambda line: line[0].replace("\t", " "), text)
     framing = (yaml.StreamStartEvent, yaml.StreamEndEvent, yaml.DocumentStartEvent, yaml.DocumentEndEvent)
+    anchors: dict[str, Node] = {}
     try:
-        events = iter([event for event in yaml.parse(spaced, yaml.BaseLoader) if not isinstance(event, framing)])
+        events = (event for event in yaml.parse(spaced, yaml.BaseLoader) if not isinstance(event, framing))
+        return Node("sequence", 0, len(text), children=[_node(event, events, anchors, 0) for event in events])
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise YamlError(f"its line {line} is not valid YAML") from None
     except yaml.YAMLError, ValueError, OverflowError:
         raise YamlError("it has a character that YAML does not allow") from None
-    anchors: dict[str, Node] = {}
-    return Node("sequence", 0, len(text), children=[_node(event, events, anchors, 0) for event in events])
 
 
 def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: int) -> Node:
@@ -106,6 +112,9 @@ def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: in
             child = _node(next(events) if key else inner, events, anchors, depth + 1)
             child.key, child.parent = key, node
             node.children.append(child)
+            node.size += child.resolved.size + (key.resolved.size - 1 if key else 0)
+            if node.size > MOST_VALUES:
+                raise TooManyValues(f"it has over {MOST_VALUES:,} values, with its aliases written out")
         # The end event of a block stands after the comments that follow the block.
         node.end = inner.end_mark.index if node.is_flow else node.children[-1].end
     if event.anchor:  # only after its content, so that the tree has no cycle

@@ -21,7 +21,7 @@ def shop(haop, folder):
         ("x = " + "{y = " * 20_000 + "1" + "}" * 20_000, "nested more than 100 deep"),
         ("x = " + "[" * MAX_DEPTH + "]" * MAX_DEPTH, "nested more than 100 deep"),
         ("x." * 200_000 + "y = 1", "nested more than 100 deep"),
-        ("[" + '"x" . ' * 200_000 + "y]", "nested more than 100 deep"),
+        ("[" + '"x" . ' * 100_000 + "y]", "nested more than 100 deep"),
         ("x = " + "1" * 5000, "is not valid TOML"),
     ],
     ids=["lists", "inline tables", "just too deep", "dotted key", "header", "number"],
@@ -38,12 +38,12 @@ def test_a_huge_file_is_refused(haop, shop, name):
     with (shop / name).open("a") as file:
         file.truncate(MAX_BYTES + 1)
     done = haop("-C", "shop", "up")
-    assert (done.code, f"{name}" in done.err, "larger than 64 MiB" in done.err) == (2, True, True), done
+    assert (done.code, f"{name}" in done.err, "larger than 1 MiB" in done.err) == (2, True, True), done
 
 
 def test_long_comments_load(shop):
     with (shop / "haop.toml").open("a") as file:
-        file.write(f"# {'x.' * 1_000_000}\n")
+        file.write(f"# {'x.' * 400_000}\n")
     assert load(shop).spec.name == "shop"
 
 

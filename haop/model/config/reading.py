@@ -9,7 +9,7 @@ from typing import Any
 from haop.migration.readers import configuration
 from haop.model import saved_text
 
-MAX_BYTES = 64 * 2**20
+MAX_BYTES = 2**20  # The parser takes up to a second for that.
 MAX_DEPTH = 100
 _TOO_DEEP = f"its tables and lists are nested more than {MAX_DEPTH} deep"
 # The parser's time and memory grow with the square of the number of parts.

@@ -1,0 +1,61 @@
+"""Reads the paths that a Compose file names, and refuses a file that Compose would take minutes to read."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from haop.application import yaml_nodes
+from haop.application.yaml_nodes import Node, TooManyValues, YamlError
+from haop.errors import Refused
+from haop.model.config import reading
+
+
+def of(file: Path) -> tuple[tuple[str, str], ...]:
+    """Return the kind and the text of each path in a Compose file. Refuses a file that is past a limit."""
+    try:
+        with suppress(OSError, UnicodeError):  # Compose reports a file that it cannot read.
+            return _of_text(reading.read_as_saved(file))
+    except (reading.LimitError, TooManyValues) as error:
+        raise Refused(f"haop cannot read {file}: {error}", hint="see whether that is the right file") from None
+    return ()
+
+
+def require_within_limits(files: Iterable[str]) -> None:
+    """Refuse Compose files if one is past a limit, or includes or extends such a file."""
+    pending, seen = [*map(Path, files)], set[Path]()
+    while pending:
+        if (file := pending.pop().resolve()) not in seen:
+            seen.add(file)
+            pending += (file.parent / text for kind, text in of(file) if kind == "compose" and text.isprintable())
+
+
+@lru_cache(maxsize=32)
+def _of_text(text: str) -> tuple[tuple[str, str], ...]:
+    try:
+        documents = yaml_nodes.parse(text).children
+    except TooManyValues:
+        raise
+    except YamlError:  # Compose has the better message.
+        return ()
+    return tuple(reference for document in documents for reference in _references(document.entries()))
+
+
+def _references(top: dict[str | int, Node]) -> Iterator[tuple[str, str]]:
+    yield from (("compose", path) for path in _paths(top.get("include"), "path"))
+    yield from (("env", path) for path in _paths(top.get("include"), "env_file"))
+    for service in top["services"].entries().values() if "services" in top else ():
+        keys = service.entries()
+        yield from (("env", path) for path in _paths(keys.get("env_file"), "path"))
+        yield from (("compose", path) for path in _paths(keys.get("extends"), "file"))
+        yield from (("build", path) for path in _paths(keys.get("build"), "context"))
+
+
+def _paths(node: Node | None, key: str) -> Iterator[str]:
+    """Yield the paths of a value that is a path, a mapping with this key, or a list of those."""
+    if node and node.text:
+        yield node.text
+    elif node:
+        for name, child in node.entries().items():
+            if name == key or isinstance(name, int):
+                yield from _paths(child, key)
