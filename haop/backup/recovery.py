@@ -1,6 +1,6 @@
 """Point-in-time recovery into a separate data directory, from the best undamaged backup and pre-scanned WAL."""
 
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -13,7 +13,7 @@ from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
 from haop.backup.records import RESTORING_NODE
 from haop.backup.repository import Backup, Repository, local_time
-from haop.backup.service import BackupService, concise_errors
+from haop.backup.service import BackupService, NotAtTarget, concise_errors
 from haop.clients.postgres.connection import query
 from haop.core.cluster import Cluster
 from haop.core.state.records import pairing
@@ -41,6 +41,13 @@ class StagingDisk(NamedTuple):
     used_bytes: int
     free_bytes: int
     size_bytes: int
+
+
+class Unneeded(NamedTuple):
+    """What a recovery of some tables may leave out: these files of one database, and all other databases."""
+
+    database: str  # its OID
+    files: Sequence[str]
 
 
 class Recovery:
@@ -245,7 +252,9 @@ class Recovery:
             hint = f"to restore what comes before that ({self.choice.reached}), repeat the command with --accept-loss"
             raise Refused(f"cannot restore {self.route.title}: {problems}", hint=hint)
 
-    def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes]:
+    def run(
+        self, say: Callable[[str], None], *purpose: str, node: str | None = None, without: Unneeded | None = None
+    ) -> Generator[bytes]:
         """Recover a backup into a separate data directory, and yield the script's output.
 
         Falls back to an older backup if one is damaged, or cannot be combined with its parents.
@@ -254,6 +263,7 @@ class Recovery:
             say: called with each step.
             purpose: what the script does with the recovered data; see `recover` in `templates/backup/restore.sh`.
             node: the node whose data they will replace; None: they are deleted afterwards.
+            without: a first attempt leaves these files out. If it fails before any output, a second one has all.
 
         Raises:
             HaopError: the recovery failed; the recovered data are deleted.
@@ -277,11 +287,19 @@ class Recovery:
             self.require_target()
             chosen = self.choice
             arguments = (chosen.backup.id, chosen.timeline, chosen.stop, chosen.fork or "-")
+            partial = ("partial", without.database, ",".join(without.files) or "-") if without else ()
+            words = ("recover", *map(str, arguments), str(self.repository.highest), *partial, *purpose)
             try:
-                with concise_errors():
-                    words = ("recover", *map(str, arguments), str(self.repository.highest), *purpose)
-                    yield from self.service.run_isolated(words, on_line, node=node)
+                with concise_errors(), closing(self.service.run_isolated(words, on_line, node=node)) as pieces:
+                    for piece in pieces:
+                        without = None
+                        yield piece
             except HaopError as error:
+                if without and not isinstance(error, NotAtTarget):
+                    say(f"recover all tables, because these alone have failed: {error.message}")
+                    without = None
+                    unusable.clear()
+                    continue
                 if not unusable:
                     raise
                 backup, is_damaged = unusable.pop()

@@ -25,6 +25,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   access SQL              prints the roles, rules and settings; the data directory is deleted
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
+#   partial OID FILES table ...  the same without other databases, nor these files of that database; see partial.sh
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
 #   drill                   the same, with a list of its tables, and without pauses: its caller has a low priority
 #
@@ -33,6 +34,11 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
     shift 5
+    kept_database=''
+    if [ "$1" = partial ]; then
+        kept_database=$2 other_files=$3
+        shift 3
+    fi
     purpose=$1 checksums=''
     bypass_wrapper
     begin_restore
@@ -41,6 +47,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     require_unpacker
     kill_leftover_server
     if [ "$purpose" = standby ] && is_incremental; then refuse_chain 'is incremental, so its tables may have wrong rows'; fi
+    if [ "$kept_database" ]; then choose_unneeded; fi
     assemble
     progress 'replay WAL'
     replay
@@ -51,6 +58,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
         progress 'the copy accepts connections'
         find_superuser
         if is_incremental; then compare_with_indexes; fi
+        if is_partial; then delete_sparse_files; fi
         "$@"
         if [ "$purpose" = table ]; then return; fi  # `clean_up_restore` ends the server without a checkpoint
         stop_server
@@ -104,6 +112,7 @@ assemble() {  # a data directory as it was when the backup was taken
     needed=$(backup_chain "$id" | cut -d ' ' -f 1)
     if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
     kib=$(space_for "$id")
+    if is_partial; then kib=$((kib - $(unneeded_kib))); fi
     read -r full full_kib _ <<FULL
 $(backup_chain "$id")
 FULL
@@ -130,6 +139,7 @@ FULL
         combine "$@"
     fi
     rm -rf "$folder.parts" "$folder/backup_manifest"
+    if is_partial; then make_sparse_files; fi
     # Programs that copy a repository may leave out empty folders, and modes.
     chmod 0700 "$folder"
     for part in commit_ts dynshmem logical/mappings logical/snapshots notify replslot serial snapshots stat stat_tmp \
@@ -158,7 +168,10 @@ extract() {  # ID, destination, in which unpack_early may have left the files
     refuse "backup $1 is damaged: $(error_of "$(sed '/^tar: /d' "$private/log" | grep . || head -n 1 "$private/log")")"
 }
 
-matches_manifest() { "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error "$1" 2>"$private/log"; }  # folder
+matches_manifest() {  # folder
+    # shellcheck disable=SC2046 # these paths have only digits
+    "${bin}pg_verifybackup" --no-parse-wal --quiet --exit-on-error $(if is_partial; then sed 's/^/-i/' "$private/excluded"; fi) "$1" 2>"$private/log"
+}
 
 # With blocks of 10 KiB and a pipe of 64 KiB, tar and zstd spend half of the time on waking each other. BusyBox ignores the
 # variable: there it only takes longer.
@@ -167,6 +180,7 @@ untar() {  # destination; replaces its shell, so that `wait_throttled` can stop 
         export TAR_OPTIONS=--blocking-factor=128
         enlarge_pipe
     fi
+    if is_partial; then exec tar -xf - -C "$1" -X "$private/excluded"; fi
     exec tar -xf - -C "$1"
 }
 
@@ -240,6 +254,7 @@ replay() {
     if [ "$purpose" != audit ]; then replay_buffers >>"$private/conf"; fi
     # Else the first read of each replayed page would write it to the WAL, for its hint bits.
     if [ "$purpose" = table ]; then echo 'full_page_writes = off' >>"$private/conf"; fi
+    if is_partial; then printf '%s\n' 'ignore_invalid_pages = on' 'log_error_verbosity = terse' >>"$private/conf"; fi
     keep_loadable_libraries
     start_server
 }

@@ -23,7 +23,7 @@ END $$;
 SQL
     export PGDATABASE="$1"  # an option would take a name with "=" for a connection string
     wish=$3
-    printf '%s\n' "$4" >"$private/prepare.sql"
+    with_checks "$4" >"$private/prepare.sql"
     shift 4
     printf '%s\n' "$@" >"$private/live"
     (PGOPTIONS=$options psql_in_copy -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import fields
 
-from haop.backup.recovery import Recovery
+from haop.backup.recovery import Recovery, Unneeded
 from haop.clients.postgres.connection import query
 from haop.restore.rows.reuse import files_query, steps_query
 from haop.restore.rows.tables import members_query, oid_list
@@ -33,12 +33,16 @@ def of_large_objects(ids: Collection[int]) -> str:
 
 
 @contextmanager
-def recovered(recovery: Recovery, database: str, script: str, say: Callable[[str], None]) -> Iterator[TableDump]:
+def recovered(
+    recovery: Recovery, database: str, script: str, without: Unneeded | None, say: Callable[[str], None]
+) -> Iterator[TableDump]:
     """Recover a copy, run the script there, and yield its output.
 
     The recovery may take hours, and a connection that is idle for so long may be lost.
     """
     manifest = ", ".join(f"'{field.name}'" for field in fields(Manifest))
     lines = query("restore/rows/in_copy").format(script=script, manifest=manifest).splitlines()
-    with closing(recovery.run(say, "table", database, _READER, "{}", _RUN_FURTHER_ARGUMENTS, *lines)) as pieces:
+    with closing(
+        recovery.run(say, "table", database, _READER, "{}", _RUN_FURTHER_ARGUMENTS, *lines, without=without)
+    ) as pieces:
         yield TableDump(pieces)

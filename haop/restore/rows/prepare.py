@@ -28,7 +28,7 @@ from haop.restore.rows.large_objects import LargeObjects
 from haop.restore.rows.reuse import Marks, Reuse
 from haop.restore.rows.tables import Description, Table, describe, members
 from haop.restore.rows.work import Work
-from haop.restore.tables import scratch
+from haop.restore.tables import scratch, unneeded
 from haop.restore.tables.move_back import safe_schemas
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -246,13 +246,15 @@ def _load_large_objects(
 ) -> LargeObjects | None:
     """Recover the earlier states once more, and load those of these large objects that they have into a new schema."""
     database, found = live.work.database, None
+    with session(cluster, live.endpoint, database) as link:
+        others = unneeded.beside(link, ())
     for recovery in live.recoveries:
         wanted = sorted({*ids}.difference(found.ids if found else ()))
         for first in range(0, len(wanted), large_objects.PER_RECOVERY):
             script = dump.of_large_objects(wanted[first : first + large_objects.PER_RECOVERY])
             with (
                 progress.step("recover the large objects") as say,
-                dump.recovered(recovery, database, script, say) as printed,
+                dump.recovered(recovery, database, script, others, say) as printed,
             ):
                 room.for_rows(cluster, _OBJECT_COPIES * printed.manifest.size)
                 with session(cluster, live.endpoint, database) as link:

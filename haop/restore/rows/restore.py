@@ -27,7 +27,7 @@ from haop.restore.rows.prepare import Live, Prepared, examine, prepare, session
 from haop.restore.rows.reuse import Marks, Reuse
 from haop.restore.rows.scope import Request, Scope
 from haop.restore.rows.tables import Table
-from haop.restore.tables import successors
+from haop.restore.tables import successors, unneeded
 from haop.restore.tables.restore import destination
 from haop.restore.tables.selection import TableSelection
 from haop.system.progress import NO_PROGRESS, Progress
@@ -169,9 +169,11 @@ def _load(
         chosen.with_earlier_oids(plan.live.watched),
         lists_large_objects=bool(chosen.unlinked),
     )
+    with session(cluster, plan.live.endpoint, chosen.database) as link:
+        others = unneeded.beside(link, {*chosen.tables, *chosen.with_earlier_oids(chosen.tables)})
     with (
         progress.step(f"recover the tables as they were {state} {commit}") as say,
-        dump.recovered(recovery, chosen.database, script, say) as printed,
+        dump.recovered(recovery, chosen.database, script, others, say) as printed,
     ):
         copies = 2 if state == "before" else 1  # that are yet to be loaded
         checks.run(Check.ROOM, lambda: room.for_rows(cluster, copies * printed.manifest.size))

@@ -26,7 +26,7 @@ from haop.model.service import Endpoint
 from haop.restore.checks import deployment, publications, room
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
-from haop.restore.tables import load, move_back, move_back_file, originals, scratch, successors
+from haop.restore.tables import load, move_back, move_back_file, originals, scratch, successors, unneeded
 from haop.restore.tables.load import Loaded, Loader
 from haop.restore.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
 from haop.restore.tables.move_back import MoveBack
@@ -151,14 +151,15 @@ def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progre
         as_application = role is not None and not load.roles(link).get(role)
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
         request = script_arguments(link, asked, role if role and as_application else admin.user)
-        published = publications.of_all_tables(link)
+        published, others = publications.of_all_tables(link), unneeded.beside_selection(link, selection)
     with ExitStack() as cleanup:
         with (
             _advising_an_earlier_time(),
             audited(cluster.project, "restore table") as outcome,
             progress.step(f"recover {selection}: {recovery.route.title}") as say,
         ):
-            pieces = cleanup.enter_context(closing(recovery.run(say, "table", selection.database, new, *request)))
+            pieces = recovery.run(say, "table", selection.database, new, *request, without=others)
+            cleanup.enter_context(closing(pieces))
             dump = TableDump(pieces)  # that may take hours, and a connection that is idle for so long may be lost
             needed = room.for_load(dump.manifest.size, is_rewritten=bool(published))
             checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))

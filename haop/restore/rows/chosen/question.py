@@ -5,10 +5,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from haop.backup.identifiers import format_table_name, parse_schema_name, parse_table_name, require_name
+from haop.backup.recovery import Unneeded
 from haop.clients.postgres.connection import BoundedConnection, query
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.restore.rows.tables import Table, describe
+from haop.restore.tables import unneeded
 
 _MOST_BYTES = 30_000  # Linux allows 128 KiB for an argument, and JSON may escape each character
 
@@ -28,6 +30,7 @@ class Question:
     own_files: Collection[int]  # of those
     files: Collection[int]  # of all live tables
     connected: Collection[int]  # by foreign keys
+    others: Unneeded | None = None  # the files of the tables that are not connected
 
     @property
     def table(self) -> str:
@@ -78,6 +81,7 @@ def ask(link: BoundedConnection, database: str, table: str, condition: str, colu
         own_files=[files[str(each.oid)] for each in members],
         files={*files.values()},
         connected=connected,
+        others=unneeded.beside(link, connected),
     )
 
 

@@ -7,7 +7,7 @@ import copy
 import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, fields
 from itertools import chain
 from typing import Any, NamedTuple, Self
@@ -28,6 +28,7 @@ from haop.system.clock import SYSTEM_CLOCK
 MOST_FURTHER_ROWS = 50_000  # they are arguments of a program, for which Linux allows 2 MiB
 _PER_ARGUMENT = 2_000
 _READER = "haop_rows_reader"  # a role of the copy
+_MISSING_FILE = "58P01"
 _UNDEFINED = {"42703", "42P01", "42883"}  # column, table, function
 
 
@@ -115,12 +116,17 @@ class State:
         """
         words = (" ".join(further[at : at + _PER_ARGUMENT]) for at in range(0, len(further), _PER_ARGUMENT))
         arguments = (self.question.database, _READER, _wish(self.question), _script(self.question), *words)
-        with closing(self.recovery.run(say, "table", *arguments)) as pieces:
-            try:
-                dump = TableDump(pieces)
-            except NotAtTarget:  # the database
-                return
-            header, error = (json.loads(line.decode(errors="surrogateescape")) for line in _lines(dump))
+        with ExitStack() as copy_runs:
+            for without in self.question.others, None:
+                pieces = copy_runs.enter_context(closing(self.recovery.run(say, "table", *arguments, without=without)))
+                try:
+                    dump = TableDump(pieces)
+                except NotAtTarget:  # the database
+                    return
+                header, error = (json.loads(line.decode(errors="surrogateescape")) for line in _lines(dump))
+                if not (without and error and error[0] == _MISSING_FILE):
+                    break
+                copy_runs.close()  # The condition reads a table that was left out.
             self._read_header(header)
             if error:
                 self.error = BadCondition(f"the condition cannot be used: {error[1]}")

@@ -2,6 +2,7 @@
 -- of members.sql; the OIDs of the large objects, if they are wanted; and then the rows of each table.
 CREATE TEMP TABLE members AS
 {members};
+INSERT INTO sources SELECT oid FROM members;
 CREATE TEMP TABLE sizes AS SELECT pg_table_size(oid) AS bytes FROM members;
 
 -- COPY of a table is not planned, so it calls no function of a user. It refuses generated columns, which keys can have.

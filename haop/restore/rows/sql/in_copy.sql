@@ -8,6 +8,7 @@ CREATE SCHEMA :"new";
 CREATE ROLE :"new" LOGIN BYPASSRLS IN ROLE pg_read_all_data;
 ALTER ROLE :"new" SET lc_monetary = 'C';
 SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'new') \gexec
+CREATE TEMP TABLE sources (oid oid);  -- the script adds the tables that it reads; see partial.sh
 
 \set file :folder/rows.sql
 \o :file

@@ -1,6 +1,7 @@
 -- Writes the file "rows.sql", which the reading role runs after pg_dump. It prints the rows in the manifest's order, and then
 -- what SELECT counts in each table. COPY converts nothing for SQL_ASCII, so the rows keep their bytes.
 ALTER ROLE :"new" SET lc_monetary = 'C';
+CREATE TEMP TABLE sources AS SELECT source::oid FROM loads UNION SELECT member FROM families;  -- see partial.sh
 \set file :folder/rows.sql
 \o :file
 

@@ -108,6 +108,15 @@ SELECT json_build_object(
     'steps', ({steps})
 )::text AS line;
 ANALYZE wish, families, keys;
+-- See partial.sh. A further row may be of any table, and its parents are read, too.
+CREATE TEMP TABLE sources AS
+WITH RECURSIVE up (oid) AS (
+    SELECT (entry ->> 'oid')::oid FROM header, json_array_elements(line::json -> 'tables') AS entry WHERE (entry ->> 'is_related')::bool
+    UNION SELECT relation FROM further
+    UNION SELECT p.member FROM up JOIN families AS c ON c.member = oid AND c.is_in_keys JOIN keys ON child = c.above
+    JOIN families AS p ON p.above = parent AND p.is_in_keys
+)
+TABLE up;
 
 \set file :folder/manifest
 SELECT jsonb_object_agg(key, '[]'::jsonb) || '{{"size": 0}}' FROM unnest(ARRAY[{manifest}]) AS key \g :file
