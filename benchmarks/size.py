@@ -32,8 +32,8 @@ from haop.system.waiting import wait_until
 from tests.releases.versions import LAST, released
 
 _SIZES, _BESIDE_DUMP = (1, 5, 10), 5  # GB
-_TABLES, _ROWS = 4, 1_170_000  # together 1 GB, of which the indexes have half
-_FILL = """
+_TABLES, ROWS = 4, 1_170_000  # together 1 GB, of which the indexes have half
+FILL = """
 CREATE TABLE {0} AS
     SELECT n::bigint AS id, gen_random_uuid() AS token, (random() * 1e5)::int AS customer,
         timestamptz '2020-01-01' + n * interval '61 s' AS created,
@@ -80,7 +80,7 @@ class Data:
         machine.start_application()
         tables = [f"orders_{number}" for number in range(_TABLES)]
         with ThreadPoolExecutor(2) as pool:
-            list(pool.map(lambda table: machine.sql(_FILL.format(table, self.rows)), tables))
+            list(pool.map(lambda table: machine.sql(FILL.format(table, self.rows)), tables))
         machine.sql("VACUUM (FREEZE, ANALYZE)")
         machine.sql(TABLE)
 
@@ -252,7 +252,7 @@ def main() -> None:
             record("size", str(column), cells)
 
     with tempfile.TemporaryDirectory(prefix="haop-size-", dir="/var/tmp") as folder:
-        data = Data(_ROWS // 8 if options.trial else _ROWS, Path(folder, "data"))
+        data = Data(ROWS // 8 if options.trial else ROWS, Path(folder, "data"))
         for gigabytes in (1,) if options.trial else options.gigabytes:
             gap = _measure(gigabytes, data, partial(keep, gigabytes))
             if options.trial or gigabytes == _BESIDE_DUMP:

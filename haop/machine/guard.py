@@ -15,6 +15,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.backup import queue
 from haop.backup.files import schedule, starts
 from haop.backup.files.manifest import outermost
 from haop.backup.files.records import SELECTION
@@ -178,6 +179,9 @@ def _join(project: str, machine: Machine) -> None:
 
 def _drill(stack: FileStack) -> None:
     """The drill has its own process, which returns its memory. One without a verdict is not repeated at once."""
+    with queue.turn() as is_free:
+        if not is_free:
+            return
     argv = ("nice", "-n", "19", sys.executable, "-P", "-m", "haop.machine.drill", stack.member.name)
     try:
         programs.watch(argv, _LOG.warning, environment=os.environ)

@@ -184,6 +184,13 @@ def listed(database, restored, suffix):
     return found
 
 
+def back_up_with_other_table(database):
+    """Each recovery then replays WAL of a table whose file it has left out."""
+    database.write("CREATE TABLE public.other AS SELECT generate_series(1, 20000) AS id")
+    take_backup(database.cluster)
+    database.write("DELETE FROM public.other WHERE id % 500 = 0")
+
+
 def with_every_kind_of_write(database, commits):
     """The tables in which some commits have deleted, inserted and updated rows, as pairs of schema and name."""
     span, tables = CommitRange.parse(commits), defaultdict(set)
@@ -209,6 +216,7 @@ def test_undo_equals_the_model(shop):
 
     shop.write("; ".join(f"CREATE SCHEMA {schema}; SET search_path = {schema}; {TABLES}" for schema in writers))
     shop.write(script({schema: writer.fill() for schema, writer in writers.items()}))
+    back_up_with_other_table(shop)
     before = states()
     first, _, last = (
         shop.commit(script({name: each.mistake(n, truncates=name in truncating) for name, each in writers.items()}))
@@ -258,7 +266,7 @@ def test_restore_of_rows_equals_the_model(shop):
     writer = Writer(f"{SEED} rows")
     shop.write(TABLES)
     shop.write(script({"public": writer.fill(scale=6)}))
-    take_backup(shop.cluster)
+    back_up_with_other_table(shop)
     teams = writer.random.sample(range(1, 25), 12)
 
     def delete(chosen):
