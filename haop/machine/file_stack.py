@@ -131,6 +131,7 @@ class FileStack:
             *deployments.findings(self.records, containers),
             *self._interrupted(),
             *self._failed_drill(),
+            *self._not_applied(),
         ]
 
     def verdict(self, problems: Sequence[Finding]) -> OffsiteVerdict | None:
@@ -143,6 +144,15 @@ class FileStack:
         if obstacles:
             return OffsiteVerdict(answer=OffsiteAnswer.NO, why=obstacles[0][0], next_step=obstacles[0][1])
         return verdict.of_drill(LAST_OFFSITE_DRILL.read(self.records), self.store_digest)
+
+    def _not_applied(self) -> Iterator[Finding]:
+        try:
+            if edited_config(self.member) == self.member.config:
+                return
+            message, hint = f"{self.config_path} has changes that are not applied", only_up("apply them")
+        except BadConfiguration as error:
+            message, hint = f"the last valid settings stay in force: {error.message}", only_up("correct that; then")
+        yield Finding(code="not-applied", severity=Severity.INFO, message=message, hint=hint)
 
     def _interrupted(self) -> Iterator[Finding]:
         begun: dict[str, Entry] = {"deployment": BEGUN_RETURN, "file PATH --replace": REPLACEMENT}
@@ -191,6 +201,8 @@ def parse(text: str, repository: str, path: Path) -> Archive:
         archive = Archive.from_table(
             Table(Archive.name, {**values, "repository": "/backups", "files": True}), given=True
         )
+        if archive and (count := archive.ambiguous_keep):
+            raise SpecError("backup.keep", f'write "{count}min" for minutes, or "{count}mo" for months')
     except (ValueError, TypeError) as error:
         raise BadConfiguration(f"{path}: {error}", hint=Hint("correct that; then: haop up", "up")) from None
     assert archive

@@ -62,7 +62,10 @@ def stopped_for_move() -> Finding:
     """Return the finding of a machine after `haop backup --all --stop-applications`."""
     message = "the applications and their backups are stopped for a move"
     return _warning(
-        None, code="machine-stopped", message=message, hint=Hint("to run them here again: haop up --all", "up")
+        None,
+        code="machine-stopped",
+        message=message,
+        hint=Hint("unless the new server has taken over, this runs them here again: haop up --all", "up"),
     )
 
 

@@ -88,7 +88,8 @@ class Plan:
             yield f"upload {total} to {members.root_of(machine.store)}, encrypted; a monthly drill downloads it again"
         else:
             yield "without --offsite URL, a lost machine does not come back"
-        yield f"keep the backups on this machine in {machine.backup}; no container of yours restarts"
+        local = "the backups of PostgreSQL also" if machine.store else "the backups"
+        yield f"{local} go into {machine.backup}; no container of yours restarts"
         if machine.is_whole:
             yield "a new stack joins by itself once it has run for an hour, unless it has over 5 GB; you get a message"
             yield "to leave a stack out: --skip NAME; a part of one: --exclude NAME:MOUNT"

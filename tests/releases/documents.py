@@ -175,7 +175,12 @@ def _machine() -> Documents:
     yield "protect --all --dry-run", machine.plan(["protect wiki"], is_last=True)
     recorded = Mock(snapshot_at=NOW.timestamp(), dumped=Mock(dumps={"SERVICE": Mock(at=NOW.timestamp())}))
     stack = Mock(member=Member(name="wiki", step=Step.FILES, project="wiki"), config_path=ROOT, repository=Mock())
-    stack.configure_mock(findings=lambda _: [FINDING], verdict=lambda _: VERDICT, status=Mock(read=lambda: recorded))
+    stack.configure_mock(
+        archive=Mock(keep_seconds=60),
+        findings=lambda _: [FINDING],
+        verdict=lambda _: VERDICT,
+        status=Mock(read=lambda: recorded),
+    )
     listing = Mock(snapshots=[Snapshot(id="1", began=1, ended=2, cluster_id="", files=3)])
     with (
         patch.object(file_commands, "show") as shown,

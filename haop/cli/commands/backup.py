@@ -65,7 +65,9 @@ def take(
     if ctx.invoked_subcommand:
         return
     if any((stop_applications, as_json)) and not all_stacks:
-        raise Refused("--stop-applications and --json need --all", hint="add it")
+        raise Refused(
+            f"{'--stop-applications' if stop_applications else '--json'} needs --all, which means every stack"
+        )
     if all_stacks:
         from haop.cli.machine import backup as machine
 

@@ -70,6 +70,8 @@ def restore(
         remarks.append("to go on with the stacks that have failed, repeat this command")
     elif not options.is_production:
         remarks.append("to let this machine replace production, repeat this command with --production")
+    elif options.is_whole:
+        remarks.append("this machine is taking its first backups; until they have ended, haop list says degraded")
     show(screens.result(outcomes, remarks), as_json)
 
 

@@ -20,7 +20,7 @@ from haop.machine import findings, guard_container, home, restore_stack
 from haop.machine.file_stack import FileStack
 from haop.machine.records import HOME, MOVE
 from haop.model.finding import Severity
-from haop.model.text import counted, elapsed, one_line, size
+from haop.model.text import counted, elapsed, elapsed_seconds, one_line, size
 from haop.restore import file
 from haop.restore.deployment import feature as deployments
 from haop.restore.request import FileRequest
@@ -44,9 +44,7 @@ def status(
     verdict, health = stack.verdict(problems), "healthy" if is_healthy else "degraded"
 
     def text() -> Iterator[Part]:
-        yield styled(
-            f"{member.name} is {health}, and has only snapshots", "bold green" if is_healthy else "bold yellow"
-        )
+        yield styled(f"{member.name} is {health}", "bold green" if is_healthy else "bold yellow")
         if at:
             amount = f"{counted(recorded.files, 'file')} ({size(recorded.bytes)})"
             when = f"{choice.moment(at.timestamp())}, {elapsed(at, now)} ago"
@@ -57,7 +55,8 @@ def status(
             yield one_line(f"dump of {service}: {elapsed(datetime.fromtimestamp(dump.at, UTC), now)} ago")
         yield from filter(None, [one_line(member.note)])
         yield styled(verdict_text(verdict)) if verdict else "it has no offsite store: haop protect --offsite URL"
-        yield f"settings: {stack.config_path}"
+        keep = elapsed_seconds(stack.archive.keep_seconds or 0)
+        yield f"the snapshots stay for {keep}; settings: {stack.config_path}"
         yield from (styled(finding_text(problem)) for problem in problems)
 
     document = {

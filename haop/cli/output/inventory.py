@@ -88,6 +88,9 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
         yield _Projects(inventory.projects, inventory.at)
     else:
         yield "you have no project of haop on this machine"
+    if stopped := inventory.machine and inventory.machine.stopped_for_move:  # That explains all else.
+        yield styled(finding_text(stopped))
+        return
     for project in inventory.projects:
         yield from (styled(_remark(project.name, each)) for each in _problems(project))
         if project.offsite and not (inventory.machine and project.offsite.answer is not OffsiteAnswer.NO):
@@ -104,6 +107,8 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
     if inventory.unprotected:
         yield styled("\nPostgreSQL containers that haop does not protect:", "bold")
         yield from (styled(line) for each in inventory.unprotected for line in _container_lines(each))
+    if not inventory.machine and (inventory.unprotected or not inventory.projects):
+        yield "to protect every stack of this machine, also those without PostgreSQL: haop protect --all"
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,10 @@ class MachineSummary:
     recovery_file: str | None = None
 
     @property
+    def stopped_for_move(self) -> Finding | None:
+        return next((finding for finding in self.findings if finding.code == "machine-stopped"), None)
+
+    @property
     def is_healthy(self) -> bool:
         return all(finding.severity is Severity.INFO for finding in self.findings)
 
@@ -65,7 +69,7 @@ def examine(machine: Machine) -> Iterator[MachineSummary]:
     for stack in file_stack.all_of(machine):
         member, found = stack.member, engine.stacks.get(stack.member.project)
         summary = ProjectSummary(
-            name=member.name, folder=member.command_folder, step=Step.FILES, needs_up=not is_current
+            name=member.name, folder=member.command_folder, step=Step.FILES, needs_up=is_current is False
         )
         try:
             problems, at = stack.findings(found.containers if found else ()), stack.status.read().snapshot_at

@@ -58,6 +58,13 @@ def test_stack_without_postgresql_gets_a_file_and_a_deployment_back_without_a_st
         assert (steps, machine["skipped"]) == ({"paste": "files", "photos": "files"}, ["media"])
         assert machine["offsite"]["answer"] == "no"
 
+        config = server.succeeds("-C /srv/photos status --json")["config"]
+        server.run(f"echo 'keep = \"6m\"' >>{config}")
+        assert "6mo" in server.succeeds("-C /srv/photos up", code=2)
+        server.edit(config, '"6m"', '"90d"')
+        assert "not applied" in server.succeeds("-C /srv/photos status")
+        assert "stay for 90 d" in server.succeeds("-C /srv/photos up")
+
         server.succeeds("-C /srv/photos restore-point good")
         server.run("docker exec photos-app-1 sh -c 'echo second >/data/a'")
         server.succeeds("-C /srv/photos/www restore file uploads/a --to-name good --replace --yes")
