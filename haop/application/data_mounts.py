@@ -10,8 +10,9 @@ from typing import Any
 
 from haop.application import mount_limits, path_origins
 from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject, anonymous_name
-from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, is_anonymous
+from haop.application.nesting import is_in
 from haop.application.omissions import Omission
 from haop.clients.docker import listing
 from haop.clients.docker.daemon import Docker

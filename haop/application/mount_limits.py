@@ -13,6 +13,7 @@ from typing import Any, Self
 from haop.application import declared
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
+from haop.application.nesting import is_below, is_in
 from haop.application.omissions import Omission
 from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.daemon import Docker
@@ -184,16 +185,6 @@ def of_machine(own_files: OwnFiles, project: ComposeProject, repositories: Itera
 def storage_omission(kind: str) -> str:
     """Return the reason to omit a mount with this volume driver or file system type."""
     return Omission.IN_MEMORY if kind == "tmpfs" else f"on {kind}, which both machines may share"
-
-
-def is_in(path: str, folder: str) -> bool:
-    """Return whether the path is the folder or lies below it."""
-    return path == folder or is_below(path, folder)
-
-
-def is_below(path: str, folder: str) -> bool:
-    """Return whether the path lies below the folder, by text alone; the folder itself does not count."""
-    return path.startswith(f"{folder}/")
 
 
 def paths_inside(paths: Iterable[str], locations: Collection[str]) -> set[str]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from haop.application import docker_record
 from haop.application.docker_record import Details, DockerRecord, service_of
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError

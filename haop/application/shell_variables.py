@@ -16,7 +16,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.containers import environment
 from haop.application.declared import ComposeLocation
 from haop.application.docker_record import Details, DockerRecord, service_of
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.application.yaml_nodes import Node, YamlError
 from haop.core.project import env_file
 from haop.model import saved_text

@@ -9,8 +9,8 @@ from pathlib import Path, PurePosixPath
 
 from haop.application import database_files
 from haop.application.data_directory import patterns_in
-from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
+from haop.application.nesting import is_below
 from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.clients.docker import temporary, volumes
 from haop.clients.docker.daemon import Docker

@@ -24,7 +24,7 @@ from haop.backup.files.task import Task, mount_exists
 from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.machine import discovery, drill_schedule, file_stack, findings, guard_container, home, index, members, on_host
-from haop.machine.discovery import Engine
+from haop.machine.discovery import Engine, FoundStack
 from haop.machine.file_stack import FileStack
 from haop.machine.records import HOME, INDEXED, INSTALLATION, Indexed, Machine, Obstacle, Step
 from haop.model.finding import Finding
@@ -99,7 +99,7 @@ class Guard:
         for member in machine.members.values():
             stack = FileStack(machine, member)
             if member.step is Step.FILES and not member.is_awaited and SELECTION.exists(member.records):
-                self._start(f"the snapshots of {member.name}", partial(_keep, stack, member.project in engine.stacks))
+                self._start(f"the snapshots of {member.name}", partial(_keep, stack, engine.stacks.get(member.project)))
         if home.running_command(HOME):
             return
         indexed = INDEXED.read(HOME) or Indexed()
@@ -146,15 +146,16 @@ def _findings_of(stack: FileStack, engine: Engine) -> list[Finding]:
     ]
 
 
-def _keep(stack: FileStack, has_containers: bool) -> None:  # noqa: FBT001 - a thread passes it on
+def _keep(stack: FileStack, found: FoundStack | None) -> None:
     """Run a stack's due jobs. The last snapshot of a stack that is being deleted must be one with all its mounts."""
     task = stack.task()
     if stack.member.gone_at:
         if not 0 <= time.time() - task.status.read().pruned_at < DAY:
             task.status.update(lambda status: replace(status, pruned_at=time.time()))  # A failure waits for a day too.
             task.prune((), lambda _progress: None)
-    elif has_containers or _has_all_mounts(task):
-        schedule.run_due_jobs(task, ())
+    elif found or _has_all_mounts(task):
+        is_compose = found and not found.project.startswith("/")  # Any other container lacks the labels of a service.
+        schedule.run_due_jobs(task, (), found.containers[::-1] if found and is_compose else ())
 
 
 def _has_all_mounts(task: Task) -> bool:

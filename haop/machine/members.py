@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any
 
-from haop.application.mount_limits import is_below, is_in
+from haop.application.nesting import is_below, is_in
 from haop.backup.files.manifest import Manifest
 from haop.backup.store.access import STORE
 from haop.machine.discovery import Engine, FoundProject

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.application.mount_limits import is_below
+from haop.application.nesting import is_below
 from haop.application.stack import Stack
 from haop.backup.config import Archive, archive_with_files
 from haop.backup.files import deployed, mounts

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
 
-from haop.application.mount_limits import is_below, is_in
+from haop.application.nesting import is_below, is_in
 from haop.backup.files.choice import moment
 from haop.core.state.record import Record
 from haop.errors import Refused

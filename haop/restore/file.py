@@ -10,8 +10,8 @@ from pathlib import Path, PurePosixPath
 
 from haop.application import override_file, services
 from haop.application.declared import ComposeLocation
-from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.nesting import is_below, is_in
 from haop.application.omissions import Omission
 from haop.application.stack import Stack
 from haop.backup.choice import Target

@@ -24,6 +24,13 @@ def test_status_looks_for_edits_without_the_code_of_adoptions() -> None:
     assert "haop.steps.adoption.facts" not in run((sys.executable, "-P", "-c", script)).stdout.split()
 
 
+def test_job_of_the_snapshots_loads_no_client_and_no_configuration() -> None:
+    """Each job compiles its modules anew."""
+    script = "import sys, haop.backup.files.worker.__main__; print(*sys.modules)"
+    modules = run((sys.executable, "-P", "-c", script)).stdout.split()
+    assert not {"docker", "urllib3", "haop.model.config.spec"} & {*modules}
+
+
 def rendered(folder: Path, text: str) -> tuple[str, int]:
     """The result, and the number of compilations."""
     environment = Environment(loader=DictLoader({"a": text}), bytecode_cache=TemplateCache(folder), autoescape=True)

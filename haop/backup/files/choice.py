@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import pairwise, zip_longest
 
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.files.manifest import ROOT, Manifest

@@ -17,8 +17,9 @@ from haop.application.containers import environment
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
-from haop.application.mount_limits import MountLimits, is_below, is_in
+from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, is_anonymous
+from haop.application.nesting import is_below, is_in
 from haop.application.omissions import Omission
 from haop.application.stack import Listed
 from haop.application.users import service_users

@@ -20,7 +20,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import ComposeLocation, DeclaredProject
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.application.override import Override
 from haop.application.stack import Database, Listed, Stack, mount_sources
 from haop.application.users import service_users

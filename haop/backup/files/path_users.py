@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from haop.application.data_mounts import SERVICE
-from haop.application.mount_limits import is_below, is_in
+from haop.application.nesting import is_below, is_in
 from haop.application.stack import Stack
 from haop.application.stopping import await_dependencies
 from haop.backup.files.restore import Place

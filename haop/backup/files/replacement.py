@@ -13,8 +13,8 @@ from pathlib import Path, PurePosixPath
 from typing import Self
 
 from haop.application.data_directory import DataDirectory, patterns_in
-from haop.application.mount_limits import is_below, is_in
 from haop.application.mount_names import excluded_in
+from haop.application.nesting import is_below, is_in
 from haop.application.omissions import Omission
 from haop.application.stack import Stack
 from haop.backup.config import Archive

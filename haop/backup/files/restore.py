@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.application import data_mounts, recreation
 from haop.application.declared import ComposeLocation
-from haop.application.mount_limits import is_below
+from haop.application.nesting import is_below
 from haop.application.recreation import FOLDER, Renaming
 from haop.backup.files.choice import Choice
 from haop.backup.files.dumps import loading

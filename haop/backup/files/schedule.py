@@ -24,11 +24,14 @@ _USUAL_SECONDS = 3600.0
 _LARGE_SECONDS = 60.0  # A stack whose last snapshot took longer waits in the machine's queue.
 
 
-def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups]) -> None:
-    """Look for new mounts, and run each job that is due. A failure is logged, and is in the status."""
+def run_due_jobs(task: Task, databases: Sequence[DatabaseBackups], listed: Sequence[Listed] = ()) -> None:
+    """Look for new mounts, and run each job that is due. A failure is logged, and is in the status.
+
+    `listed` are the stack's containers, the oldest first, if the caller has just listed them.
+    """
     if task.status.members and task.status.read().machine != task.selection.machine:
         return  # While this machine was off, another one has taken over, or the backup was turned off.
-    containers = task.containers()
+    containers = listed or task.containers()
     task.status.update(lambda status: replace(status, new_mounts=task.new_mounts(status, containers)))
     status, now = task.status.read(), time.time()
     if due_jobs(task, status, versions(containers), now) or is_look_due(task, status, now) or status.is_paused:

@@ -9,8 +9,9 @@ from haop.application import data_mounts, input_files, mount_limits
 from haop.application.data_directory import WHOLE
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation, DeclaredProject, anonymous_name
-from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, image_name, is_excluded, unused_entries
+from haop.application.nesting import is_in
 from haop.application.omissions import Omission
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest, Mount

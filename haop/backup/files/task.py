@@ -11,8 +11,8 @@ from pathlib import Path
 from haop.application import docker_record
 from haop.application.containers import settings_digest
 from haop.application.data_directory import patterns_in
-from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
+from haop.application.nesting import is_in
 from haop.application.stack import Listed, ObservedStack, Stack, mount_sources, service_of
 from haop.backup.config import Archive
 from haop.backup.files import changes, deployed, emptied, images, mounts, retention

@@ -11,8 +11,8 @@ from haop.application import recreation, shell_variables
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import anonymous_name
 from haop.application.docker_record import service_of
-from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
+from haop.application.nesting import is_in
 from haop.application.recreation import Renaming
 from haop.backup.files import restore
 from haop.backup.files.dumps import loading

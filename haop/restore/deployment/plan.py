@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.backup.files import mounts
 from haop.backup.files.choice import Choice, dump_ages
 from haop.backup.files.choice import moment as shown_time

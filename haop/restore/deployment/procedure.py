@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from haop.application import override_file
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.application.stack import service_of
 from haop.backup import commands
 from haop.backup.files import path_users

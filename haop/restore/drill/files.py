@@ -9,8 +9,8 @@ from typing import Any
 from haop.application import docker_record, path_origins, shell_variables, yaml_nodes
 from haop.application.data_directory import patterns_in
 from haop.application.data_mounts import SERVICE, anonymous_volume_name
-from haop.application.mount_limits import is_in
 from haop.application.mount_names import excluded_in, image_name, is_anonymous, is_excluded
+from haop.application.nesting import is_in
 from haop.application.recreation import Renaming
 from haop.application.stack import ObservedStack
 from haop.backup.files import choice

@@ -18,7 +18,7 @@ from itertools import chain, zip_longest
 from pathlib import Path
 from typing import Any
 
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.backup.files import mount_table
 from haop.backup.files.manifest import ROOT
 from haop.backup.files.protocol import REPAIRED, WORK, Check

@@ -4,7 +4,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.backup.files import choice, emptied, restore
 from haop.backup.files.choice import Choice, moment
 from haop.backup.files.jobs import FileRepository

@@ -11,6 +11,7 @@ from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.nesting import is_in
 from haop.backup import defaults
 from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
@@ -69,7 +70,7 @@ class FileRestore:
             elif each.is_volume:
                 exists = volumes.exists(Docker().client, each.location)
                 yield f"{each.mount.name} goes into the volume {each.location}{', which exists already' * exists}"
-            elif not mount_limits.is_in(each.location, self.site.folder):
+            elif not is_in(each.location, self.site.folder):
                 yield f"outside the folder: {each.location}{', which exists already' * os.path.lexists(each.location)}"
         yield from (f"not restored: {path} is {why} here" for path, why in self.declined.items())
         if manifest.left_out:
@@ -97,7 +98,7 @@ class FileRestore:
         data = _data_directory(self.stored.manifest, spec)
         if data and not data.is_whole:
             nested = ((data.volume, each.location) for each in self.places)
-            is_restored = any(mount_limits.is_in(a, b) or mount_limits.is_in(b, a) for a, b in nested)
+            is_restored = any(is_in(a, b) or is_in(b, a) for a, b in nested)
             # Only a container could look into a named volume; the recovery refuses one with a node's data.
             if is_restored and not any(each[0] == "/" and os.path.lexists(each) for each in data.paths(data.volume)):
                 return
@@ -140,7 +141,7 @@ class FileRestore:
     def load_dump(self, mount: Mount, progress: Progress) -> str | None:
         """Load the dump of a mount, once its server's settings are back. Return why it was not loaded."""
         stored, place = self.stored, Place(mount, self.site.real(mount.source), {})
-        if any(mount_limits.is_in(place.location, path) for path in self.declined):
+        if any(is_in(place.location, path) for path in self.declined):
             return None
         try:
             with restore.loaded_dumps(stored.repository, stored.manifest, place, self.site, progress) as loaded:

@@ -15,8 +15,9 @@ from haop.application import data_mounts
 from haop.application.compose_project import ComposeProject
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
-from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import is_excluded
+from haop.application.nesting import is_in
 from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.backup.files import deployed
 from haop.backup.files.deployed import Observed

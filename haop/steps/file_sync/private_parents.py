@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from haop.application.data_mounts import is_private
-from haop.application.mount_limits import is_below
+from haop.application.nesting import is_below
 from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.clients.docker import file_workers
 from haop.clients.docker.daemon import Docker

@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import Any
 
 from haop.application.docker_record import Details
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.application.recreation import Renaming
 from haop.backup.files import attachments, images
 from haop.backup.files.dumps.servers import Server

@@ -9,7 +9,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from haop.backup.files.protocol import WORK
-from haop.clients.web import WebClient
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs
 from haop.system.waiting import wait_until
@@ -44,6 +43,8 @@ def serve_earlier_versions(remote: str, environment: Mapping[str, str]) -> str:
         if "NotImplemented" not in error.reason:  # such a store may forbid overwrites instead
             raise
         return ""
+    from haop.clients.web import WebClient  # noqa: PLC0415 - most jobs need no client, which loads slowly
+
     _start_rclone(remote, environment)
     url = f"http://{_LOOPBACK}:{_RCLONE_PORT}/"
     with closing(WebClient(None, {"Accept": "application/vnd.x.restic.rest.v2"})) as client:

@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.nesting import is_in
 from haop.backup.files.file_kinds import is_code, is_read_by_compose, may_be_recovery_file
 from haop.backup.files.manifest import sqlite_copy_path
 from haop.backup.files.protocol import (

@@ -20,8 +20,8 @@ from enum import Enum, auto
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.nesting import is_in
 from haop.backup.files.file_kinds import is_code, is_read_by_compose
 from haop.backup.files.manifest import Mount, outermost, snapshot_path
 from haop.backup.files.protocol import STAGING, WORK, CompareVersion, Differences, Snapshot

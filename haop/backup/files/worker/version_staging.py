@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from itertools import groupby
 from pathlib import Path
 
-from haop.application.mount_limits import is_in
+from haop.application.nesting import is_in
 from haop.backup.files.manifest import outermost
 from haop.backup.files.protocol import (
     STAGING,
