@@ -20,7 +20,7 @@ from tests import support
 from tests.journeys.server import stacks
 from tests.journeys.server.server import RESTORE, Server, machines
 
-_HOUR, _BEFORE_SECONDS, _IDLE_SECONDS = 3600, 120, 1200
+_HOUR, _BEFORE_SECONDS, _IDLE_SECONDS = 3600, 180, 720
 _ADOPTED = f"{stacks.ADOPTED.name}-"  # so its containers and networks begin
 _NAMES = (*(stack.name for stack in (*stacks.TEN, stacks.LATE)), "proxy")
 

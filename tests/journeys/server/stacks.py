@@ -37,6 +37,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("", 80), Handler).serve_forever()
 """
 _HTTPD = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
+_SELDOM = {**MARIADB["healthcheck"], "interval": "15s"}
 _WIKI_SETUP = """docker compose up --detach --wait db
 docker compose run --rm --no-deps app php maintenance/run.php install --dbserver db --dbname wiki --dbuser wiki \\
     --dbpass of-wiki --confpath /settings --scriptpath '' --pass of-the-administrator Wiki Administrator
@@ -97,7 +98,7 @@ WIKI = Stack(
     "wiki",
     DUMPS,
     {
-        "db": {**MARIADB, "volumes": ["database:/var/lib/mysql"]},
+        "db": {**MARIADB, "healthcheck": _SELDOM, "volumes": ["database:/var/lib/mysql"]},
         "app": {
             "image": MEDIAWIKI,
             "init": True,
