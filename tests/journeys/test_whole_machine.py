@@ -102,8 +102,9 @@ def move(old, host, lost, clients):
     old.host.start()
     new = empty_server(host, lost)
     printed = new.succeeds(RESTORE)
-    assert old.run("docker ps --format '{{.Names}}'") == "", "a reboot has started a container"
     assert {name: seconds for name, seconds in clients.forget_lost(host, time.time()).items() if seconds} == {}
     assert {name: policy for name, (_, policy) in new.containers().items()} == lost[3]
-    assert "skipped" not in printed
+    assert "skips" not in printed
+    # An idle container keeps an adopted cluster's volumes from a prune.
+    assert {*old.run("docker ps --format '{{.Names}}'").split()} <= {"crm-ha-keeper"}, "a reboot has started one"
     assert "has taken" in old.succeeds("up --all --yes", code=2)
