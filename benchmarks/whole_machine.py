@@ -6,6 +6,7 @@ history, and the images of `.ci/more-postgres`.
 
 import argparse
 import json
+import operator
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -20,7 +21,7 @@ from tests import support
 from tests.journeys.server import stacks
 from tests.journeys.server.server import RESTORE, Server, machines
 
-_HOUR, _BEFORE_SECONDS, _IDLE_SECONDS = 3600, 180, 720
+_HOUR, _IDLE_SECONDS, _WITHOUT_SECONDS = 3600, 720, 180
 _ADOPTED = f"{stacks.ADOPTED.name}-"  # so its containers and networks begin
 _NAMES = (*(stack.name for stack in (*stacks.TEN, stacks.LATE)), "proxy")
 
@@ -33,7 +34,7 @@ def main() -> None:
         server.install(stacks.LATE)
         peer.prepare()
         peer.install(stacks.OF_RELEASE)
-        before = _idle((server, peer), _BEFORE_SECONDS)
+        networks = [*map(_networks, (server, peer))]
         server.protect_with_release(stacks.OF_RELEASE, store)
         server.succeeds(f"protect --all --backup /srv/backups --offsite {store.url} --yes", **store.variables)
         commands = {"haop list": "list", "haop status": "-C /srv/shop status"}
@@ -51,9 +52,12 @@ def main() -> None:
         print(rows, flush=True)
         peer.protect_with_release(stacks.OF_RELEASE, store, "--backup-files")
         server.succeeds("drill restore --offsite --all")  # Else the first drills would run in the idle time.
-        after = _idle((server, peer), _IDLE_SECONDS)
-    rows |= {row: [now - then for now, then in zip(after[row], before[row], strict=True)] for row in after}
-    print(before, after, rows)
+        with_haop = {**_idle((server, peer), _IDLE_SECONDS), "networks": [*map(_networks, (server, peer))]}
+        for host in server, peer:
+            host.run(f"docker stop $(docker ps --format '{{{{.Names}}}}' | grep -E 'haop-|-ha-' | grep -v ^{_ADOPTED})")
+        without = {**_idle((server, peer), _WITHOUT_SECONDS), "networks": networks}
+    rows |= {row: [*map(operator.sub, with_haop[row], without[row], strict=True)] for row in with_haop}
+    print(with_haop, without, rows)
     for row, (measured, beside) in rows.items():
         for column, cell in {"measured": measured, "beside": beside, "ratio": measured / beside}.items():
             record("whole_machine", column, {row: cell})
@@ -72,7 +76,7 @@ def _seconds(server: Server, command: str) -> float:
 
 
 def _idle(servers: Sequence[Server], seconds: int) -> dict[str, list[float]]:
-    """Return each host's processor time in an hour, its least memory, and its networks."""
+    """Return each host's processor time in an hour, and its least memory."""
     time.sleep(60)
     print("the idle time begins", flush=True)
     begun, used, memory = time.monotonic(), [*map(_processor_seconds, servers)], [float("inf")] * len(servers)
@@ -80,12 +84,14 @@ def _idle(servers: Sequence[Server], seconds: int) -> dict[str, list[float]]:
         time.sleep(30)
         memory = [*map(min, memory, map(_mebibytes, servers), strict=True)]
     share = _HOUR / (time.monotonic() - begun)
-    networks = (server.run("docker network ls --format '{{.Name}}'").split() for server in servers)
     return {
         "memory": memory,
         "processor": [(_processor_seconds(server) - then) * share for server, then in zip(servers, used, strict=True)],
-        "networks": [sum(not name.startswith(_ADOPTED) for name in names) for names in networks],
     }
+
+
+def _networks(server: Server) -> float:
+    return sum(not name.startswith(_ADOPTED) for name in server.run("docker network ls --format '{{.Name}}'").split())
 
 
 def _processor_seconds(server: Server) -> float:

@@ -21,13 +21,15 @@ def back_up(terminal: Terminal, *, full: bool, stops_applications: bool, as_json
     """Back each stack up; for a planned move, after the applications have stopped."""
     become_owner(HOME)
     engine = discovery.discover(home.require())
-    with home.held(HOME, "backup"), queue.awaited_turn(terminal):
+    with home.held(HOME, "backup"):
         machine = home.update(lambda present: members.followed(present, engine, time.time()))
         names = [project.removeprefix("/") for project in machine.unprotected]
         lacking = [Outcome(name=name, code=3, summary="not protected", hint="haop protect --all") for name in names]
         if not stops_applications:
             home.require_not_moved()
-            show(screens.result([*move.back_up(machine, terminal, full=full), *lacking]), as_json)
+            with queue.awaited_turn(terminal):
+                outcomes = move.back_up(machine, terminal, full=full)
+            show(screens.result([*outcomes, *lacking]), as_json)
             return
         move.require_movable(machine, engine)
         lines = [
@@ -38,7 +40,10 @@ def back_up(terminal: Terminal, *, full: bool, stops_applications: bool, as_json
         ]
         show(screens.plan(lines, is_last=False), as_json)
         terminal.confirm("Stop the applications?")
-        with on_interrupt(terminal.caution, lambda: f"to go on, repeat this command; {_WAY_BACK}"):
+        with (
+            queue.awaited_turn(terminal),
+            on_interrupt(terminal.caution, lambda: f"to go on, repeat this command; {_WAY_BACK}"),
+        ):
             outcomes = move.leave(machine, engine, terminal)
     next_steps = [
         f"on the new server: haop restore machine {RECOVERY_FILE.name} --production; it is {RECOVERY_FILE.path(HOME)}",
