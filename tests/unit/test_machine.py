@@ -12,6 +12,7 @@ from haop.machine import members, restore_plan
 from haop.machine.discovery import Engine, FoundStack
 from haop.machine.records import Machine, Member, Step
 from haop.machine.restore_plan import BegunRestore, Progressed
+from haop.model import catalogue
 
 EMPTY = Engine(stacks={}, projects=(), cluster_ids=(), manifests={}, networks={}, swarm_services=(), without_data=())
 
@@ -111,3 +112,8 @@ def test_queue_has_one_turn_and_a_missing_queue_holds_nothing_up(tmp_path, monke
         assert (without_queue, first, second) == (True, True, False)
     with queue.LOCK.open() as file:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@pytest.mark.parametrize("code", ["stack-unprotected", "stack-joined", "machine-index"])
+def test_owner_gets_a_message(code):
+    assert catalogue.status_entries()[code].alerts
