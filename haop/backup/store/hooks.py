@@ -176,7 +176,7 @@ def await_backup(cluster: Cluster, backup: Backup, progress: Progress) -> None:
                 report(problem or "")
                 with suppress(HaopError):  # The service then finds the backup in its next round.
                     cluster.runtime.run_script(store.service, "hurry")
-                hurried_at, has_failed = time.monotonic(), bool(problem)
+                hurried_at, has_failed = time.monotonic(), has_failed or bool(problem)
             time.sleep(1)
 
 

@@ -12,6 +12,7 @@ import typer
 from haop.backup import default_folder
 from haop.backup.config import A_FOLDER, FOLDER
 from haop.backup.folder import require_creatable
+from haop.backup.store import recovery_file
 from haop.backup.store.access import STORE, normalised_url
 from haop.backup.store.client import StoreClient
 from haop.backup.store.setup import run_test
@@ -199,7 +200,9 @@ def _with_store(machine: Machine, request: Request, base: Path, *, may_ask: bool
         if not dry_run:
             run_test(client, "probe")
     if stored and stored.id not in {machine.id, machine.replaces}:
-        if machine.members or stored.engine != engine:
+        # Servers from one image have the same ID of Docker, but an undo also leaves the recovery file here.
+        was_here = stored.engine == engine and recovery_file.opens_same_backups(known, access.variables)
+        if machine.members or not was_here:
             hint = Hint("choose another prefix; to bring that machine back: haop restore machine FILE", "restore")
             raise Refused(f"--offsite: {members.root_of(access.variables)} has another machine's backups", hint=hint)
         machine = stored

@@ -197,8 +197,10 @@ def test_machine_goes_on_with_its_store_after_an_undo_and_moves_to_another_store
         server.succeeds(f"{PROTECT} --offsite {store.url}", **store.variables)
         assert server.kept_file == kept
         other = started(second, MEDIA)
+        assert "another OFFSITE_PASSWORD" in other.succeeds(
+            f"{PROTECT} --offsite {store.url}", code=2, **store.variables
+        )
         other.put("machine-recovery.env", kept)
-        other.succeeds(f"{PROTECT} --offsite {store.url}", code=2, **store.variables)
         assert "another machine's" in other.succeeds(f"{PROTECT} --offsite machine-recovery.env", code=2)
         server.succeeds(f"protect --all --offsite {store.url}-2 --yes", **store.variables)
         assert server.kept_file != kept

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from contextlib import suppress
 
 from haop.backup.layout import IDENTIFIER
 from haop.backup.store.rules import objects
@@ -37,6 +38,10 @@ class Tasks:
         self._position = ""
 
     def hurry(self) -> None:
+        """End all pauses. The command that waits must not take an earlier error for one of the new attempt."""
+        for task in TASKS:
+            with suppress(OSError):  # The attempt reports a failing disk.
+                self.session.folder.remove(f"failed-{task}")
         self._rivals.hurry()
         self.session.wake(*TASKS)
 
