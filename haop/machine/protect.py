@@ -186,7 +186,11 @@ def _recorded(stack: StackPlan, machine: Machine) -> Member:
         config = toml_text.with_table(config, Archive.name, {"exclude": exclude})
         CONFIG.write(member.records, config.encode())
     return replace(
-        member, id=member.id or secrets.token_hex(8), config=config, store=members.store_for(machine, member.name)
+        member,
+        bytes=stack.bytes or member.bytes,
+        id=member.id or secrets.token_hex(8),
+        config=config,
+        store=members.store_for(machine, member.name),
     )
 
 

@@ -51,6 +51,7 @@ class Member:
     mounts: Sequence[str] = ()  # the paths and named volumes of its containers
     places: Sequence[str] = ()  # the paths and volumes in its newest snapshot
     inner: Sequence[str] = ()  # the folders of other members in those places, as entries of `exclude`
+    bytes: int = 0  # of its files and images, when it joined
     joined_at: float = 0  # if it has joined by itself
     gone_at: float = 0  # Since then it gets no backups, and returns only if a restore names it.
     is_awaited: bool = False  # The restore of the machine has not brought it back yet.

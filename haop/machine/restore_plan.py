@@ -69,7 +69,8 @@ def make(stored: Machine, only: Sequence[str], engine: Engine, begun: BegunResto
         raise Refused(f"--only: the machine had no stack {unknown[0]}", hint=f"it had: {', '.join(stored.members)}")
     chosen = [member for member in stored.members.values() if (member.name in only if only else not member.gone_at)]
     # A stack with a database takes longest, and its restore refuses a mount that another stack uses already.
-    chosen.sort(key=lambda member: (member.step is Step.FILES, member.name))
+    # Of the others the largest begins first, so that it does not run alone at the end.
+    chosen.sort(key=lambda member: (member.step is Step.FILES, -member.bytes, member.name))
     here = {*engine.stacks, *(project.spec.name for project in engine.projects)}
     plans = list[StackRestore]()
     for member in chosen:

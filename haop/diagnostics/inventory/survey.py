@@ -23,7 +23,13 @@ from haop.system import package
 from haop.system.clock import SYSTEM_CLOCK
 
 # What a status imports only once it needs it.
-_LATE_IMPORTS = ("dotenv", "haop.steps.protect.deployment")
+_LATE_IMPORTS = ("dotenv", "haop.backup.commands", "haop.steps.protect.deployment")
+_OF_MACHINE = (
+    "haop.backup.files.of_project",
+    "haop.backup.store.hooks",
+    "haop.machine.file_stack",
+    "haop.machine.findings",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,8 +64,8 @@ def survey(start: Path, remark: Callable[[str], None]) -> Inventory:
         Task(partial(containers.examine, each), containers.unexamined(each), UnprotectedContainer)
         for each in filter(may_be_postgres, machine.containers)
     ]
-    if len(of_projects) > 1:
-        _prepare_forks()
+    if len(of_projects) + bool(whole) > 1:
+        _prepare_forks([*_LATE_IMPORTS, *(_OF_MACHINE if whole else ())])
     of_machine = (
         [Task(partial(whole_machine.examine, whole), whole_machine.UNEXAMINED, MachineSummary)] if whole else []
     )
@@ -78,9 +84,9 @@ def survey(start: Path, remark: Callable[[str], None]) -> Inventory:
     )
 
 
-def _prepare_forks() -> None:
+def _prepare_forks(modules: Sequence[str]) -> None:
     """Do once what the process of each project would repeat: the imports take longer than its status."""
-    for name in _LATE_IMPORTS:
+    for name in modules:
         import_module(name)
     feature_modules("feature", OF_ANY_SERVER)
     feature_modules("unfinished")
