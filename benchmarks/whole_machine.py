@@ -21,7 +21,7 @@ from tests import support
 from tests.journeys.server import stacks
 from tests.journeys.server.server import RESTORE, Server, machines
 
-_HOUR, _IDLE_SECONDS, _WITHOUT_SECONDS = 3600, 720, 180
+_HOUR, _IDLE_SECONDS, _WITHOUT_SECONDS = 3600, 540, 180
 _ADOPTED = f"{stacks.ADOPTED.name}-"  # so its containers and networks begin
 _NAMES = (*(stack.name for stack in (*stacks.TEN, stacks.LATE)), "proxy")
 

@@ -16,7 +16,7 @@ from dataclasses import replace
 from functools import partial
 
 from haop.backup import queue
-from haop.backup.files import schedule, starts
+from haop.backup.files import changes, schedule, starts
 from haop.backup.files.manifest import outermost
 from haop.backup.files.records import SELECTION
 from haop.backup.files.retention import DAY
@@ -40,6 +40,8 @@ _LOG = logging.getLogger(__name__)
 _ROUND_SECONDS, _RETRY_SECONDS = 30.0, 300.0
 _SETTLING_SECONDS = 3600.0  # For so long a new stack has to run, and a gone one has to be without containers.
 _STALLED_SECONDS = 300.0
+_LOOK_SECONDS = 140.0  # With the pause of a round, that is sooner than a stack looks by itself.
+_FEW_FILES = 50_000
 
 
 class Guard:
@@ -50,7 +52,7 @@ class Guard:
         self._running_since: dict[str, float] = {}  # by the project of a stack that is no member
         self._absent_since: dict[str, float] = {}  # by the name of a member
         self._seen: Observation | str = Observation(machine=platform.node(), has_database=False)
-        self._seen_at = time.monotonic()
+        self._seen_at = self._looked_at = time.monotonic()
 
     def run_round(self) -> None:
         """Follow the engine, start the work that is due, and keep the findings for the notifier."""
@@ -100,6 +102,9 @@ class Guard:
             stack = FileStack(machine, member)
             if member.step is Step.FILES and not member.is_awaited and SELECTION.exists(member.records):
                 self._start(f"the snapshots of {member.name}", partial(_keep, stack, engine.stacks.get(member.project)))
+        if time.monotonic() - self._looked_at > _LOOK_SECONDS:
+            self._looked_at = time.monotonic()
+            self._start("the look for changed files", partial(_look_at_all, machine))
         if home.running_command(HOME):
             return
         indexed = INDEXED.read(HOME) or Indexed()
@@ -156,6 +161,15 @@ def _keep(stack: FileStack, found: FoundStack | None) -> None:
     elif found or _has_all_mounts(task):
         is_compose = found and not found.project.startswith("/")  # Any other container lacks the labels of a service.
         schedule.run_due_jobs(task, (), found.containers[::-1] if found and is_compose else ())
+
+
+def _look_at_all(machine: Machine) -> None:
+    """Spare each unchanged stack the container of its own look. A large stack would delay the others."""
+    began, statuses = time.time(), ((stack, stack.status.read()) for stack in file_stack.all_of(machine))
+    small = [(stack, status.watch) for stack, status in statuses if status.watch and status.files <= _FEW_FILES]
+    watched = [(stack.task().stack, watch) for stack, watch in small]
+    for place in changes.unchanged(watched, guard_container.jobs_of(machine)) if len(small) > 1 else ():
+        small[place][0].status.update(lambda status: replace(status, looked_at=max(status.looked_at, began)))
 
 
 def _has_all_mounts(task: Task) -> bool:

@@ -1,7 +1,8 @@
 """Looks whether a file of the mounts has changed since a snapshot, without Python, restic or a request to the store."""
 
 import glob
-from collections.abc import Iterator
+import shlex
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 
 from haop.application import docker_record
@@ -36,39 +37,44 @@ def are_there(stack: Stack, repository: FileRepository, watch: Watch) -> bool:
 
     A look that fails counts too, because a snapshot then says why.
     """
-    ignored = [word for pattern in watch.ignored for word in ("-path", pattern, "-prune", "-o")]
-    changed = (
-        "(",
-        "-type",
-        "f",
-        "-o",
-        "-type",
-        "l",
-        ")",
-        "-newerct",
-        f"@{watch.since:.3f}",
-        "-printf",
-        "changed",
-        "-quit",
-    )
+    return not unchanged([(stack, watch)], repository)
+
+
+def unchanged(watched: Sequence[tuple[Stack, Watch]], repository: FileRepository) -> list[int]:
+    """Return the indexes of the stacks without changes. One container looks at all; if that fails, there is none."""
     docker = Containers(repository.cluster, repository.cluster_id)
     with closing(docker.client), suppress(HaopError):  # The snapshot that follows reports it.
-        if docker_record.digest(stack.observe().record(docker)) != watch.containers:
-            return True
-        # Docker would create a missing volume.
-        if not all(source.startswith("/") or volumes.exists(docker.client, source) for source in watch.mounts):
-            return True
+        watches = {
+            index: watch for index, (stack, watch) in enumerate(watched) if _has_same_parts(stack, watch, docker)
+        }
+        if not watches:
+            return []
         worker = file_workers.Worker(
             name=f"{repository.cluster}-file-look",
             image=repository.image(docker),
-            argv=("find", *watch.mounts.values(), "-ignore_readdir_race", *ignored, *changed),
+            argv=("sh", "-c", "\n".join(shlex.join(_find(watch, f"changed {at};")) for at, watch in watches.items())),
             capabilities=("DAC_OVERRIDE",),
             network="none",
-            read_only=watch.mounts,
+            read_only={source: path for watch in watches.values() for source, path in watch.mounts.items()},
         )
         with temporary.named(docker.client, worker.name), translate_errors("look for changed files"):
-            return "changed" in temporary.run(docker.client, file_workers.new_container(docker, worker), _SECONDS)[1]
-    return True
+            _, printed = temporary.run(docker.client, file_workers.new_container(docker, worker), _SECONDS)
+        return [index for index in watches if f"changed {index};" not in printed]
+    return []
+
+
+def _has_same_parts(stack: Stack, watch: Watch, docker: Containers) -> bool:
+    """Return whether the containers are as recorded, and each volume exists: Docker would create a missing one."""
+    return docker_record.digest(stack.observe().record(docker)) == watch.containers and all(
+        source.startswith("/") or volumes.exists(docker.client, source) for source in watch.mounts
+    )
+
+
+def _find(watch: Watch, text: str) -> list[str]:
+    """Return the command that prints the text if a file has changed."""
+    ignored = [word for pattern in watch.ignored for word in ("-path", pattern, "-prune", "-o")]
+    changed = ("-type", "f,l", "-newerct", f"@{watch.since:.3f}", "-printf", text, "-quit")
+    return ["find", *watch.mounts.values(), "-ignore_readdir_race", *ignored, *changed]
 
 
 def _patterns(job: Take, manifest: Manifest) -> Iterator[str]:
