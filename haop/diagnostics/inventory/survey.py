@@ -23,7 +23,7 @@ from haop.system import package
 from haop.system.clock import SYSTEM_CLOCK
 
 # What a status imports only once it needs it.
-_LATE_IMPORTS = ("dotenv", "haop.backup.commands", "haop.steps.protect.deployment")
+_LATE_IMPORTS = ("dotenv", "humanize", "yaml", "haop.backup.commands", "haop.steps.protect.deployment")
 _OF_MACHINE = (
     "haop.backup.files.of_project",
     "haop.backup.store.hooks",
