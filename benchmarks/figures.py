@@ -288,14 +288,6 @@ TABLES = {
         },
         unshown=("limit", "columns"),
     ),
-    "one_table": Table(
-        "a table of 10 MB",
-        {"release": "0.6.0", "checkout": "this version", "ratio": "ratio"},
-        {
-            "seconds": ("`haop restore table`", ("{:.1f} s", "{:.1f} s", "{:.2f}")),
-            "disk": ("the most disk space that it takes", ("{:,.0f} MB", "{:,.0f} MB", "{:.2f}")),
-        },
-    ),
     "whole_machine": Table(
         "",
         {"measured": "ten stacks", "beside": "beside", "ratio": "ratio"},

@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks import stack
-from benchmarks.figures import record
 from benchmarks.size import FILL, ROWS
 from benchmarks.stack import Stack
 from tests import support
@@ -27,7 +26,7 @@ _CHECKSUM = "SELECT sum(hashtext(small::text)) FROM small"
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--gigabytes", type=int, default=_GIGABYTES, help="figures are recorded only for the default")
+    parser.add_argument("--gigabytes", type=int, default=_GIGABYTES)
     gigabytes = parser.parse_args().gigabytes
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # An installed haop has its bytecode.
     with versions.released(versions.LAST) as release, support.folder() as parent:
@@ -39,8 +38,6 @@ def main() -> None:
             cells = {name: _restore(shop, haop) for name, haop in sides.items()}
     cells["ratio"] = {row: cell / cells["release"][row] for row, cell in cells["checkout"].items()}
     print(cells)
-    for column, rows in cells.items() if gigabytes == _GIGABYTES else ():
-        record("one_table", column, rows)
 
 
 def _fill(shop: Stack, gigabytes: int) -> None:
