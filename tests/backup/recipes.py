@@ -15,7 +15,10 @@ from tests.backup.support import (
 )
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ("backups.md", "offsite.md", "restore.md")
+PAGES = (
+    "backups.md", "offsite.md", "restore.md", "find-the-mistake.md", "restore-rows.md", "restore-table.md",
+    "restore-database.md", "restore-machine.md", "copy.md",
+)  # fmt: skip
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 # These need a bucket, a move or an upgrade. Each has the test that is named here.
 ELSEWHERE = {
@@ -31,6 +34,9 @@ ELSEWHERE = {
     ),
     f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (
         "test_both_histories_stay_restorable"
+    ),
+    "haop restore machine machine-recovery.env --production": (
+        "test_three_stacks_return_after_a_loss_and_move_without_one"
     ),
     **dict.fromkeys(
         (

@@ -1,5 +1,6 @@
-"""The commands of docs/backups.md, docs/offsite.md and docs/restore.md work as printed."""
+"""The commands of the manual's pages on backups and restores work as printed."""
 
+import json
 import re
 from pathlib import Path
 
@@ -7,7 +8,7 @@ import pytest
 
 from haop.backup import commands as backup
 from tests import support
-from tests.backup.recipes import BACKUP, ELSEWHERE, PAGES, PORT, TIME, Operator, query, recipes
+from tests.backup.recipes import BACKUP, DOCS, ELSEWHERE, PAGES, PORT, TIME, Operator, query, recipes
 from tests.backup.support import (
     await_compressed,
     cleaned_up,
@@ -179,4 +180,6 @@ def test_the_other_documented_commands_have_tests():
 
 @pytest.mark.quick
 def test_the_spanish_pages_have_the_same_commands():
-    assert recipes("es/copias.md", "es/copia-externa.md", "es/restaurar.md") == recipes(*PAGES)
+    sources = json.loads((DOCS / "es" / "sources.json").read_text())
+    spanish = {source["english"]: f"es/{name}" for name, source in sources.items()}
+    assert recipes(*(spanish[page] for page in PAGES)) == recipes(*PAGES)
