@@ -25,8 +25,10 @@ HEAD = """\
 
 Commands work in any subfolder of the project, or from anywhere with `-C DIR` before the command: `haop -C shop status`.
 Commands that change something are recorded in `haop events`, and ask before a change that can do harm. `--yes` or `-y`
-skips the question, and `--dry-run` shows the plan and changes nothing. Only one of them runs at a time
-(`haop explain two-commands-at-once`).
+skips the question. Only one of them runs at a time (`haop explain two-commands-at-once`).
+
+These commands take `--dry-run`, which shows the plan and changes nothing: {dry_runs}.
+`haop upgrade` has `--check` instead.
 
 `haop ps`, `haop up -d --wait`, `haop down -v` and `haop logs -f -t --tail 20 db1` work as in `docker compose`. For the
 other commands and options of Compose, the error names what to use instead."""
@@ -55,13 +57,21 @@ def main() -> int:
 
 def page() -> str:
     root: Any = typer.main.get_command(app)
-    parts = [HEAD]
+    parts = [HEAD.format(dry_runs=", ".join(f"`{name}`" for name in _with_dry_run("haop", root)))]
     for task, names in by_task(root.commands).items():
         rows = (row for name in names for row in _rows(f"haop {name}", root.commands[name]))
         parts += [f"## {task.value}", "\n".join(["| command | what it does |\n|---|---|", *rows])]
     codes = re.findall(r"(?m)^ *(\d+)  (.+)$", root.epilog)
     tail = TAIL.format(exit_codes="\n".join(f"| {code} | {meaning} |" for code, meaning in codes))
     return "\n\n".join([*parts, tail])
+
+
+def _with_dry_run(name: str, command: Any) -> Iterator[str]:
+    """Yield the names of a command and of its subcommands, if they take `--dry-run`."""
+    if not command.hidden and any("--dry-run" in parameter.opts for parameter in command.params):
+        yield name
+    for child, below in getattr(command, "commands", {}).items():
+        yield from _with_dry_run(f"{name} {child}", below)
 
 
 def _rows(name: str, command: Any) -> Iterator[str]:

@@ -121,7 +121,7 @@ def rows() -> Iterator[tuple[str, ...]]:
     yield _keys("An offsite copy: `[offsite]`", f'{_BACKUP}offsite.store = "s3://backups"', sidecar="offsite")
     yield (
         "[Snapshots of the application's files](files.md): `backup.files`",
-        "if it is a Compose service",
+        "yes",
         "no",
         "if adopted",
         _LATER,
