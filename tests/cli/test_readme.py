@@ -62,6 +62,11 @@ def test_a_translated_tutorial_has_the_same_commands(english: str, spanish: str)
     assert commands_in((ROOT / "docs" / "es" / spanish).read_text()) == expected
 
 
+@pytest.mark.quick
+def test_the_spanish_start_page_has_the_tour() -> None:
+    assert commands_in((ROOT / "docs" / "es" / "inicio.md").read_text(), "console") == tour()
+
+
 def assert_tutorial(screens: Screens, folder: Path) -> None:
     for name in ("haop.toml", ".env", "stack", ".haop"):
         assert (folder / "shop" / name).exists()
