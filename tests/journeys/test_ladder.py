@@ -24,8 +24,8 @@ _BETWEEN = replace(PROTECTED, alerts=False)  # a test message takes seconds, and
 
 @pytest.mark.timeout(1800)  # In CI, that includes putting the images aside for the hosts.
 @pytest.mark.usefixtures("default_timings")  # a shortened wait would report the new container's initdb as an outage
-@pytest.mark.ci
-def test_from_a_protected_container_to_a_cluster(folder, monkeypatch):
+@pytest.mark.parametrize("machine", [pytest.param("kept", marks=pytest.mark.ci), "lost"])  # CI loses others.
+def test_from_a_protected_container_to_a_cluster(folder, monkeypatch, machine):
     require_compose()
     with Store(docker_bridge()).running() as store, with_miniflux(folder) as journey:
         with monkeypatch.context() as only_now:
@@ -36,7 +36,8 @@ def test_from_a_protected_container_to_a_cluster(folder, monkeypatch):
         undo_an_update(journey)
         bring_back_a_deleted_file(journey)
         lose_the_volume(journey)
-        lose_the_machine(journey)
+        if machine == "lost":
+            lose_the_machine(journey)
         moment, titles = datetime.now().astimezone().isoformat(), all_titles(journey)
         adopt(journey)
         fail_over(journey)

@@ -50,11 +50,14 @@ class Server(Machine):
         host.start()
 
     def prepare(self):
-        """Create the network of the proxy, and a small image with the BusyBox of the database's image."""
+        """Create the network of the proxy, and small images with only BusyBox and with only HAProxy."""
         self.run(f"""
             docker network create web
             docker run --rm --network none {hosts.POSTGRES["musl"]} tar -c bin opt/gnu etc/passwd etc/group |
-                docker import --change 'ENV PATH=/usr/bin:/bin' - {stacks.BUSYBOX}""")
+                docker import --change 'ENV PATH=/usr/bin:/bin' - {stacks.BUSYBOX}
+            docker run --rm --network none --user 0 --entrypoint sh haproxy:3.2 -c '
+                cp "$(command -v haproxy)" /haproxy; tar -ch /haproxy $(ldd /haproxy | grep -o "/[^ ]*")' |
+                docker import - {stacks.PROXY}""")
 
     def install(self, stack):
         folder = f"/srv/{stack.name}"

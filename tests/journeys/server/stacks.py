@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from tests.backup.files.other_databases import MARIADB
 from tests.journeys.twins.hosts import POSTGRES
 
-BUSYBOX, PYTHON, PROXY, MEDIAWIKI = "small:1", "python:3.15-slim", "haproxy:3.2", "haop-test-mediawiki"
+BUSYBOX, PYTHON, PROXY, MEDIAWIKI = "small:1", "python:3.15-slim", "proxy:1", "haop-test-mediawiki"
 OLD_POSTGRES = "haop-test-postgres:14"
 COMMITS, FILES, DUMPS = 90, 300, 3600  # the seconds of writes that the loss of the machine may cost
 PORT = 8080
@@ -135,7 +135,7 @@ def proxy(names):
     )
     service = {
         "image": PROXY,
-        "command": ["haproxy", "-f", "/settings/proxy"],
+        "command": ["/haproxy", "-f", "/settings/proxy"],
         "stop_signal": "SIGTERM",
         "ports": [f"{PORT}:{PORT}"],
         "networks": ["web"],

@@ -117,6 +117,7 @@ def test_stacks_come_and_go_and_one_recovery_file_stays_valid(folder, monkeypatc
         assert codes(new.succeeds(f"{RESTORE} --json")) == {"shop": 0}
         assert codes(new.succeeds(f"{RESTORE} --only photos --json")) == {"photos": 0}
         assert new.run("docker exec photos-app-1 cat /data/a") == "last"
+        new.succeeds("-C /srv/photos backup")  # A new machine is degraded until its first snapshot.
         assert listed(new)[0] == {"shop-ha": "protected", "photos": "files"}
 
 

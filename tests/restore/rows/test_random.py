@@ -189,6 +189,7 @@ def back_up_with_other_table(database):
     database.write("CREATE TABLE public.other AS SELECT generate_series(1, 20000) AS id")
     take_backup(database.cluster)
     database.write("DELETE FROM public.other WHERE id % 500 = 0")
+    time.sleep(PAUSE.total_seconds() + 0.5)  # A delete in the same seconds might belong to the mistake.
 
 
 def with_every_kind_of_write(database, commits):
