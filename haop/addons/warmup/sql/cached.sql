@@ -15,4 +15,5 @@ JOIN pg_database ON pg_database.oid = cached.database
 WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2
     AND of_database * current_setting('block_size')::int >= %(least)s
 GROUP BY datname, tablespace, filenode, cached.fork, batch
+HAVING count(*) >= 8  -- the standby reads fewer pages sooner than it could be asked to
 ORDER BY datname, tablespace, filenode, cached.fork, batch

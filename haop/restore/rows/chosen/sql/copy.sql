@@ -43,6 +43,7 @@ SELECT row_number() OVER () AS id, * FROM (
     ) AS terms
     WHERE contype = 'f' AND conparentid = 0
 ) AS declared;
+ANALYZE wish, families, keys;
 
 -- The constraints and indexes that the drop of a column takes with it. Those of a partition return with their parent's.
 CREATE TABLE haop_rows.parts AS
@@ -74,8 +75,9 @@ SELECT json_build_object(
         SELECT DISTINCT ON (member) json_build_object(
             'oid', member::bigint, 'root', above::bigint, 'sql_name', member::regclass::text, 'file', pg_relation_filenode(member)::bigint,
             'root_name', (SELECT json_build_array(nspname, relname) FROM pg_class JOIN pg_namespace AS n ON n.oid = relnamespace WHERE pg_class.oid = above),
-            'encoding', getdatabaseencoding(), 'is_chosen', member IN (TABLE chosen), 'is_dependent', member IN (TABLE dependents),
-            'is_related', member IN (TABLE ancestors), 'has_parents', member IN (SELECT child FROM edges),
+            'encoding', getdatabaseencoding(), 'is_chosen', member = ANY (ARRAY(TABLE chosen)),
+            'is_dependent', member = ANY (ARRAY(TABLE dependents)), 'is_related', member = ANY (ARRAY(TABLE ancestors)),
+            'has_parents', member = ANY (ARRAY(SELECT DISTINCT child FROM edges)),
             'key', coalesce((
                 SELECT key FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1]) AS part (key)
                 WHERE indrelid = member AND indisunique AND indpred IS NULL
@@ -107,7 +109,6 @@ SELECT json_build_object(
     'files', ({files}),
     'steps', ({steps})
 )::text AS line;
-ANALYZE wish, families, keys;
 -- See partial.sh. A further row may be of any table, and its parents are read, too.
 CREATE TEMP TABLE sources AS
 WITH RECURSIVE up (oid) AS (
