@@ -44,14 +44,13 @@ class Plan:
     live: Live
     size: int  # of the live tables, in bytes
     before: Recovery
-    after: Recovery
     nearby: Nearby
     earlier: Sequence[EarlierUndo]  # of the same commits
 
     @property
     def remarks(self) -> list[str]:
-        """The warnings about the undo and its two recoveries."""
-        return [*dict.fromkeys([*self.scope.remarks, *self.before.remarks, *self.after.remarks])]
+        """The warnings about the undo and its first recovery."""
+        return [*dict.fromkeys([*self.scope.remarks, *self.before.remarks])]
 
     def doubts(self) -> Iterator[Remark]:
         """Yield what belongs to the mistake, or may, and will not return."""
@@ -67,7 +66,7 @@ class Plan:
 
 
 def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progress) -> Plan:
-    """Find the tables that the commits changed, check that they can be undone, and plan both recoveries.
+    """Find the tables that the commits changed, check that they can be undone, and plan the first recovery.
 
     Raises:
         NoPrimary: there is no primary.
@@ -75,9 +74,8 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
     """
     first, last = request.commits.first, request.commits.last
     BackupService.of(cluster)  # the listing would start a stopped service for a moment
-    targets = Target(before=first), Target(lsn=Lsn(last.lsn.position + 1))
-    with ThreadPoolExecutor(1) as pool:  # each of the three reads all WAL of the commits
-        recoveries = pool.submit(lambda: [Recovery.plan_for_running(cluster, each, NO_PROGRESS) for each in targets])
+    with ThreadPoolExecutor(1) as pool:  # Both read the WAL of the commits.
+        recovery = pool.submit(Recovery.plan_for_running, cluster, Target(before=first), NO_PROGRESS)
         with listing.between(cluster, first, last, progress) as transactions:
             chosen = scope.choose(request, transactions, cluster.project.spec.database)
         endpoint = destination(cluster, TableSelection((), (), chosen.database))
@@ -92,7 +90,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
             own = chosen.with_earlier_oids(chosen.tables)
             beside = nearby.find(cluster, chosen.database, chosen.began, chosen.ended, own, progress=progress)
         with progress.step("choose the backup"):
-            before, after = recoveries.result()
+            before = recovery.result()
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
     checks.check_backup(before)
     checks.run(
@@ -100,7 +98,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
     )
     undos = earlier.find(chosen, {**earlier.recorded(cluster.project, before.repository.history), **marks})
     live = Live(work=chosen, endpoint=endpoint, description=description, recoveries=[before])
-    return Plan(scope=chosen, live=live, size=size, before=before, after=after, nearby=beside, earlier=undos)
+    return Plan(scope=chosen, live=live, size=size, before=before, nearby=beside, earlier=undos)
 
 
 def estimate_room(cluster: Cluster, plan: Plan, checks: Preflight) -> None:
@@ -123,20 +121,27 @@ def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress)
         Refused: the earlier rows do not fit a live table, or the primary lacks room for the copies.
         HaopError: a recovery or the comparison failed; the new schema is dropped again.
     """
+    end = Target(lsn=Lsn(plan.scope.commits.last.lsn.position + 1))
 
     def fill(comparison: Comparison) -> None:
-        for state in "before", "after":
-            _load(cluster, plan, comparison, state, checks=checks, progress=progress)
-        for recovery in plan.before, plan.after:
+        _load(cluster, plan, comparison, plan.before, checks=checks, progress=progress)
+        _load(cluster, plan, comparison, after.result(), checks=checks, progress=progress)
+        for recovery in plan.before, after.result():
             checks.check_backup(recovery)
 
     def find_reuse(link: BoundedConnection, loaded: Comparison, now: dict[int, Marks], matched: set[int]) -> Reuse:
-        then = reuse.Then(loaded.marks, loaded.restored, plan.before.choice.stop)
-        return reuse.find(cluster, link, plan.scope, then=then, now=now, matched=matched, progress=progress)
+        then, known = reuse.Then(loaded.marks, loaded.restored, plan.before.choice.stop), losses.result()
+        return reuse.find(
+            cluster, link, plan.scope, then=then, now=now, matched=matched, known=known, progress=progress
+        )
 
-    xids = [each.xid for each in plan.earlier]
-    prepared = prepare(cluster, plan.live, fill, find_reuse, progress, mark=earlier.mark(plan.scope), undo_xids=xids)
-    return replace(prepared, remarks=[*prepared.remarks, *_staying(plan.scope, prepared)])
+    mark, xids = earlier.mark(plan.scope), [each.xid for each in plan.earlier]
+    with ThreadPoolExecutor(1) as pool:  # A replay uses one core, so these two read their WAL meanwhile.
+        after = pool.submit(Recovery.plan_for_running, cluster, end, NO_PROGRESS)
+        losses = pool.submit(_losses_so_far, cluster, plan)
+        prepared = prepare(cluster, plan.live, fill, find_reuse, progress, mark=mark, undo_xids=xids)
+    warnings = (Remark(Verdict.NOTE, text) for text in after.result().remarks if text not in plan.remarks)
+    return replace(prepared, remarks=[*warnings, *prepared.remarks, *_staying(plan.scope, prepared)])
 
 
 def record(cluster: Cluster, plan: Plan, undo: Undo) -> None:
@@ -158,10 +163,20 @@ def _require_parents(chosen: Scope, tables: Sequence[Table]) -> None:
         )
 
 
+def _losses_so_far(cluster: Cluster, plan: Plan) -> reuse.Losses:
+    """Examine the tables and their parents, unless the undo may only bring back rows that refer to nothing."""
+    chosen, tables = plan.scope, plan.live.description.tables
+    if chosen.deleted.keys() >= chosen.tables.keys() and not any(table.parents for table in tables):
+        return reuse.Losses(set(), chosen.began)
+    with session(cluster, plan.live.endpoint, chosen.database) as link:
+        stop, watched = plan.before.choice.stop, plan.live.watched
+        return reuse.find_losses(cluster, link, chosen, watched, since=chosen.began, before=stop, progress=NO_PROGRESS)
+
+
 def _load(
-    cluster: Cluster, plan: Plan, comparison: Comparison, state: str, *, checks: Preflight, progress: Progress
+    cluster: Cluster, plan: Plan, comparison: Comparison, recovery: Recovery, *, checks: Preflight, progress: Progress
 ) -> None:
-    chosen, recovery = plan.scope, plan.before if state == "before" else plan.after
+    chosen, state = plan.scope, "before" if recovery is plan.before else "after"
     commit = chosen.commits.first if state == "before" else chosen.commits.last
     script = dump.of_tables(
         chosen.with_earlier_oids(chosen.tables),

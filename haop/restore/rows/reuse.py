@@ -5,9 +5,9 @@ Otherwise nothing tells a new row with an old key from an edited row.
 """
 
 import json
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from haop.backup.changes import listing
@@ -53,6 +53,13 @@ class Then(NamedTuple):
     marks: Mapping[int, Marks]
     restored: Collection[int]  # the tables that haop has brought back since; their new files and sequences show nothing
     stop: Lsn  # its last record of WAL
+
+
+class Losses(NamedTuple):
+    """The tables that may have lost rows which the undo does not bring back, each with whether it lost all."""
+
+    tables: set[tuple[int, bool]]
+    until: datetime  # by the server's clock; later commits are not examined
 
 
 class Position(NamedTuple):
@@ -148,6 +155,7 @@ def find(
     then: Then,
     now: Mapping[int, Marks],
     matched: Collection[int],
+    known: Losses,
     progress: Progress,
 ) -> Reuse:
     """Examine the tables of an undo, and their parents. In the `matched` tables it knows live rows by key alone."""
@@ -157,29 +165,36 @@ def find(
     rewritten = {oid for oid in existing if then.marks[oid].is_rewritten_in(now[oid])}
     restarted = reset & rewritten
     unsure = (reset | rewritten | (existing | restored).intersection(matched)) - restarted
-    names = {oid: (schema, name) for oid, schema, name in link.execute(_NAMES, [[*unsure]])}
-    lost = set()
-    for oid, is_emptied in _losses(cluster, link, scope, names, then.stop, progress=progress) if names else ():
-        lost.add(oid)
-        if is_emptied or oid in reset:
-            restarted.add(oid)
+    names = _names(link, unsure)
+    later = find_losses(cluster, link, scope, unsure, since=known.until, before=then.stop, progress=progress)
+    losses = [(oid, is_emptied) for oid, is_emptied in known.tables | later.tables if oid in names]
+    lost = {oid for oid, _ in losses}
+    restarted |= {oid for oid, is_emptied in losses if is_emptied or oid in reset}
     return Reuse(restarted, now.keys() - then.marks.keys(), sorted(names[oid] for oid in lost - restarted))
 
 
-def _losses(
+def _names(link: BoundedConnection, tables: Collection[int]) -> dict[int, TableName]:
+    return {oid: (schema, name) for oid, schema, name in link.execute(_NAMES, [[*tables]])}
+
+
+def find_losses(
     cluster: Cluster,
     link: BoundedConnection,
     scope: Scope,
-    names: Mapping[int, TableName],
-    before: Lsn,
+    tables: Collection[int],
     *,
+    since: datetime,
+    before: Lsn,
     progress: Progress,
-) -> Iterable[tuple[int, bool]]:
-    """Return the tables that may have lost rows which the undo does not bring back, and whether they lost all."""
+) -> Losses:
+    """Read the WAL from a time on for the losses of these tables. `before` is the last record of the earlier state."""
+    if not (names := _names(link, tables)):
+        return Losses(set(), since)
+    ((until,),) = link.execute("SELECT clock_timestamp()")
     roots = members(link, names) | {oid: oid for oid in names}
     roots |= {oid: scope.live_oid(oid) for oid in scope.with_earlier_oids(names)}
     intact = {oid for oid, each in scope.successors.items() if each.stop >= before}  # with all rows of that state
-    wanted = Query(since=scope.began - _MARGIN, database=scope.database, tables=[*names.values()])
+    wanted = Query(since=since - _MARGIN, database=scope.database, tables=[*names.values()])
     losses = set[tuple[int, bool]]()
     with listing.find(cluster, wanted, progress) as found:
         if not all(each.is_before_archive for each in found.unread):
@@ -194,4 +209,4 @@ def _losses(
                     losses |= {(oid, False) for oid in names}
             elif (root := roots[change.oid]) not in scope.tables or change.commit.lsn > scope.commits.last.lsn:
                 losses.add((root, change.kind is Kind.TRUNCATED and scope.live_oid(change.oid or 0) == root))
-    return losses
+    return Losses(losses, until)
