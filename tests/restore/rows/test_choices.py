@@ -71,7 +71,9 @@ def test_a_terminal_asks_also_if_the_changes_are_of_different_rows(shop):
 def test_a_later_delete_of_another_matching_row_is_a_choice_too(shop):
     shop.write(PEOPLE)
     take_backup(shop.cluster)
-    in_turn(shop, "UPDATE people SET street = 'wrong' WHERE id = 1", "DELETE FROM people WHERE id = 2")
+    shop.write("UPDATE people SET street = 'wrong' WHERE id = 1")
+    time.sleep(PAUSE)  # Commits without a pause are one change.
+    shop.write("DELETE FROM people WHERE id = 2")
     screen, (first, _) = refusal(shop, "people", "id < 3")
     assert "id = 2: deleted" in screen
     shop.haop(*first, "--yes")

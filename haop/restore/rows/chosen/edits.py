@@ -146,7 +146,7 @@ def _end(group: Sequence[Edit], edits: Sequence[Edit]) -> int:
 
 def _state_with(search: Search, lsn: int, versions: Collection[Version]) -> State:
     """Return the state before a position, with the values of these versions."""
-    if (known := search.states.get(lsn)) and all(version in known.values for version in versions):
+    if (known := search.states.get(lsn)) and all(version in known.rows for version in versions):
         return known
     states = {file: state for state in search.states.values() for file in state.tables}
     return search.before(lsn, [states[version.file].address(version) for version in versions])
@@ -165,10 +165,10 @@ def _values(edits: Sequence[Edit], before: State, after: State | None) -> Iterat
 
 
 def _by_number(state: State, version: Version) -> dict[int, bytes]:
-    if version not in state.values:
+    if version not in state.rows:
         return {}
     numbers = (column.number for column in state.tables[version.file].columns)
-    return dict(zip(numbers, state.values[version].split(b"\t"), strict=True))
+    return dict(zip(numbers, state.rows[version].split(b"\t"), strict=True))
 
 
 def _without_idle_edits(change: Change) -> Change | None:

@@ -65,6 +65,9 @@ class Version(NamedTuple):
         return "({},{})".format(*divmod(self.place, _OFFSETS))
 
 
+version_at = lru_cache(maxsize=4096)(Version)  # A million writes and references share most of their objects.
+
+
 class Write(NamedTuple):
     """A committed change of one row. Writes sort in the order of their commits."""
 
@@ -264,7 +267,14 @@ class Journal:
 
 def _write(found: tuple[int, int, int, str, int, int, int]) -> Write:
     lsn, time, number, kind, file, old, new = found
-    return Write(lsn, _time(time), number, Kind(kind), Version(file, old), Version(file, new))
+    lsn, committed, of_kind, file = _shared(lsn, time, kind, file)
+    return Write(lsn, committed, number, of_kind, version_at(file, old), version_at(file, new))
+
+
+@lru_cache(maxsize=4096)
+def _shared(lsn: int, time: int, kind: str, file: int) -> tuple[int, datetime, Kind, int]:
+    """Return the same objects for all writes of a commit in a file."""
+    return lsn, _time(time), Kind(kind), file
 
 
 def _total(found: tuple[int, int, int, str, int]) -> Total:

@@ -22,6 +22,8 @@ def merge(parts: Sequence[tuple[State, Selection]]) -> None:
 
     A row that returns is as the later run has found it. A value that both runs have changed goes back to before both.
     """
+    if len(parts) == 1:
+        return
     holders = {}
     for state, selection in parts:
         further = {*state.further}
@@ -44,7 +46,7 @@ def merge(parts: Sequence[tuple[State, Selection]]) -> None:
                 # The earlier run may have cleared a reference of a row that the later one has deleted.
                 names = [
                     name
-                    for key in state.parents.get(row, ())
+                    for key in state.rows.references_from(row)
                     if key.parent in selection.entries
                     for name in key.columns
                 ]

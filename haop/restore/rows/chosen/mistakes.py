@@ -50,26 +50,40 @@ def find(states: Collection[State], repairs: Collection[int], known: Sequence[Mi
     repaired = max((lsn for lsn in repairs if lsn < last.lsn), default=0)
     own = {*runs.chained((change.write for change in changes if change.write.lsn > repaired), {last})}
     mistake = Mistake(last, {*own}, {change.identity for change in changes if change.write in own})
-    matches = {state: {*state.matches} for state in states}
-    dependents: dict[Write, tuple[object, str]] = {}
+    families: list[tuple[State, runs.Family]] = []
     for write, state, row in changes:
         if write in own and write.kind is Kind.DELETED:
-            family = runs.family(state, row, matches[state])
+            families.append((state, family := runs.family_of_match(state, row)))
             mistake.run |= family.run
-            for child, end in family.deleted.items():
-                if end:
-                    dependents[end] = state.identity(child), state.tables[child.file].root_name
         elif write not in own and state.identity(row) not in mistake.rows:
             if write.kind is Kind.DELETED:
-                mistake.earlier |= runs.family(state, row, matches[state]).run
+                mistake.earlier |= runs.family_of_match(state, row).run
             else:
                 mistake.changed.add(write)
     since = min(mistake.run).time - LOOK_BACK
-    # Only the last delete of a row counts: it has come back after the others.
-    last_deletes = {dependents[write][0]: write for write in sorted(dependents)}.values()
-    for write in {*last_deletes} - mistake.run - mistake.earlier:
-        (mistake.deleted if write.time > since else mistake.older)[write] = dependents[write][1]
+    for write, table in _deletes_outside(mistake, families):
+        (mistake.deleted if write.time > since else mistake.older)[write] = table
     return mistake
+
+
+def _deletes_outside(mistake: Mistake, families: Sequence[tuple[State, runs.Family]]) -> Iterator[tuple[Write, str]]:
+    """Yield the deletes of dependents that are in no run of the mistake, each with its table.
+
+    Only the last delete of a row counts: it has come back after the others.
+    """
+
+    def deletes() -> Iterator[_LastWrite]:
+        for state, family in families:
+            yield from (_LastWrite(end, state, child) for child, end in family.deleted.items() if end)
+
+    outside = (
+        delete for delete in deletes() if delete.write not in mistake.run and delete.write not in mistake.earlier
+    )
+    last = {delete.identity: delete for delete in sorted(outside, key=lambda delete: delete.write)}
+    for delete in deletes() if last else ():
+        if (earlier := last.get(delete.identity)) and earlier.write < delete.write:
+            del last[delete.identity]
+    return ((write, state.tables[row.file].root_name) for write, state, row in last.values())
 
 
 def _last_writes(states: Collection[State], repairs: Collection[int]) -> Iterator[_LastWrite]:

@@ -75,10 +75,12 @@ def _other_updates(state: State, commits: Collection[int]) -> Iterable[Write]:
     If the rows' own table is a dependent one, its rows count unless they refer to a row that is gone.
     """
     files = state.files(lambda table: not table.is_dependent or (table.is_chosen and _may_count(table)))
-    known = {*state.matches, *(row for row in state.parents if state.tables[row.file].is_dependent)}
+    matches = {*state.matches}
     found: dict[Version, Write] = {}
     for write in state.journal.writes([Kind.UPDATED], files, min(commits, default=END), max(commits, default=0)):
-        if write.lsn in commits and (row := state.journal.origin(write, state.position)) and row not in known:
+        if write.lsn not in commits or not (row := state.journal.origin(write, state.position)) or row in matches:
+            continue
+        if not (state.tables[row.file].is_dependent and any(state.rows.references_from(row))):
             found[row] = write
     return found.values()
 
@@ -96,8 +98,7 @@ def _neighbouring_updates(state: State, own: Collection[Write], totals: Collecti
     counting = state.files(_may_count)
     parents = {
         parent
-        for row, referred in state.referred.items()
-        for parent in referred
+        for row, parent in state.rows.living_parents()
         if parent.file in counting and (end := state.fate(row).deletion) and end.lsn in commits
     }
     repairs = journal.repairs(state.schemas_file, counting)

@@ -9,6 +9,7 @@ from haop.errors import Refused
 from haop.restore.rows import migration
 from haop.restore.rows.chosen import primary
 from haop.restore.rows.chosen.journal import END, Version
+from haop.restore.rows.chosen.kept import StoredValues
 from haop.restore.rows.chosen.state import EarlierTable, State
 from haop.restore.rows.tables import Column, Table, describe
 
@@ -109,7 +110,7 @@ def with_columns(table: Table, state: State, names: Collection[str]) -> Table:
 def read(link: BoundedConnection, state: State, dropped: Collection[str]) -> Pairs:
     """Look up the live rows of a state's rows. Only their keys are sent."""
     by_file, rows, unusable = defaultdict[int, list[Version]](list), dict[Version, Pair](), dict[int, str]()
-    for version in state.values:
+    for version in state.rows:
         by_file[version.file].append(version)
     earlier = [state.tables[file] for file in by_file]
     described = describe(link, {table.root for table in earlier}, {table.oid for table in earlier})
@@ -154,8 +155,8 @@ def _pairs(link: BoundedConnection, state: State, shape: Shape, table: Table, ro
     places = shape.places(asked) if asked and shape.then.is_chosen and not table.children else shape.writable
     columns = {place: each for place in places if (each := shape.matches[place]) and each in table.columns}
     columns |= {place: table.column(term.left) for place, term in zip(shape.key, table.key, strict=True)}
-    olds, journal = [state.values[each].split(b"\t") for each in rows], state.journal
-    pairs, keys = [Pair(shape, old, None) for old in olds], [[old[at] for at in shape.key] for old in olds]
+    olds, journal = [StoredValues(state.rows, row) for row in rows], state.journal
+    pairs, keys = [Pair(shape, old, None) for old in olds], ([old[at] for at in shape.key] for old in olds)
     repairs = journal.repairs(state.schemas_file, [shape.then.file])
     for index, version, values in primary.rows(link, table, [*columns.values()], keys):
         found, fate = dict(zip(columns, values, strict=True)), state.fate(rows[index])

@@ -5,7 +5,8 @@ only the rights of the table's owner, in a read-only transaction that is rolled 
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched
 
 from haop.clients.postgres.connection import BoundedConnection, query
 from haop.restore.apply import client_encoding
@@ -36,7 +37,7 @@ def text(value: bytes, encoding: str) -> str | None:
 
 
 def rows(
-    link: BoundedConnection, table: Table, columns: Sequence[Column], keys: Sequence[Sequence[bytes]]
+    link: BoundedConnection, table: Table, columns: Sequence[Column], keys: Iterable[Sequence[bytes]]
 ) -> Iterator[tuple[int, Version, list[bytes]]]:
     """Yield these columns of the live rows with these keys, each with the index of its key, and its place."""
     printed = (f"CASE WHEN num_nulls(l.{each.name}) = 0 THEN format('%s', l.{each.name}) END" for each in columns)
@@ -49,10 +50,8 @@ def rows(
     select = f"SELECT {selected} FROM ONLY {table.sql_name} AS l JOIN (VALUES "
     join = f") AS k (n, {', '.join(f'k{each.number}' for each in parts)}) ON {matches}"
     results = ", ".join(f"c{place} text" for place in range(len(columns)))
-    for first in range(0, len(keys), _BATCH):
-        values = (
-            f"({n}, {', '.join(map(_literal, key))})" for n, key in enumerate(keys[first : first + _BATCH], first)
-        )
+    for batch in batched(enumerate(keys), _BATCH, strict=False):
+        values = (f"({n}, {', '.join(map(_literal, key))})" for n, key in batch)
         role = f"haop_rows_{link.info.backend_pid}"
         with link.transaction(force_rollback=True):
             link.execute(f"SET LOCAL client_encoding = {client_encoding(select + join)}".encode())

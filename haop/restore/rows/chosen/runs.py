@@ -3,13 +3,15 @@
 The WAL does not say which session made a commit, so a run is known only by its rows and its short pauses.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import cache, lru_cache, partial
 from typing import Protocol
 
 from haop.restore.rows.chosen.journal import Version, Write
-from haop.restore.rows.chosen.state import Reference, State
+from haop.restore.rows.chosen.kept import Reference
+from haop.restore.rows.chosen.state import State
 
 PAUSE = timedelta(seconds=2)  # the longest between two commits of a run
 
@@ -45,8 +47,8 @@ def family(state: State, row: Version, others: Collection[Version]) -> Family:
     deleted, released, parents = dict[Version, Write | None](), dict[Reference, Write | None](), [row]
     last, survivors = state.fate(row).deletion, set[Version]()  # those had outlived the row, as by ON DELETE SET NULL
     while parents:
-        end = state.fate(parent := parents.pop()).deletion
-        for reference in state.children.get(parent, ()):
+        end = deleted.get(parent := parents.pop(), last)
+        for reference in state.rows.references_to(parent):
             child, fate = reference.child, state.fate(reference.child)
             if not fate.deletion:  # its foreign key has let the parent go, so it was changed by then
                 released[reference] = max((each for each in fate.writes if end and each.lsn <= end.lsn), default=None)
@@ -61,10 +63,21 @@ def family(state: State, row: Version, others: Collection[Version]) -> Family:
     return Family(deleted, released, {*chained(filter(None, writes), {last})} if last else set())
 
 
+def family_of_match(state: State, row: Version) -> Family:
+    """Return the family of a matching row. A search asks for it a dozen times."""
+    return _families(state, state.journal.since)(row)
+
+
+@lru_cache(maxsize=4)
+def _families(state: State, _journal_start: int) -> Callable[[Version], Family]:
+    """A journal that begins earlier has numbered its writes anew."""
+    return cache(partial(family, state, others={*state.matches}))
+
+
 def writes_of(state: State) -> set[Write]:
     """Return the runs of the matching rows that were deleted, and all writes of the others."""
-    matches, found = {*state.matches}, set[Write]()
-    for row in matches:
+    found = set[Write]()
+    for row in state.matches:
         fate = state.fate(row)
-        found.update(family(state, row, matches).run if fate.deletion else fate.writes)
+        found.update(family_of_match(state, row).run if fate.deletion else fate.writes)
     return found

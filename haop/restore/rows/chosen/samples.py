@@ -73,7 +73,7 @@ def condition(state: State, rows: Collection[Version]) -> str | None:
     names, keys = set[str](), []
     for row in sorted(rows) if len(rows) <= _MOST_KEYS else ():
         table = state.tables[row.file]
-        pairs = zip(table.columns, state.values[row].split(b"\t"), strict=True)
+        pairs = zip(table.columns, state.rows[row].split(b"\t"), strict=True)
         key = {column: primary.text(raw, table.encoding) or "" for column, raw in pairs if column.number in table.key}
         if not key or any(
             _without_secrets(table, *part) != part[1]

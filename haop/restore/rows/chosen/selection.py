@@ -8,8 +8,9 @@ from enum import Enum, auto
 from haop.restore.request import Consent
 from haop.restore.rows.chosen import primary, runs
 from haop.restore.rows.chosen.journal import Version, Write
+from haop.restore.rows.chosen.kept import Reference
 from haop.restore.rows.chosen.pairs import Pair, Pairs
-from haop.restore.rows.chosen.state import Reference, State
+from haop.restore.rows.chosen.state import State
 from haop.restore.rows.chosen.steps import Step, is_shared
 
 
@@ -50,13 +51,12 @@ def select(
 ) -> Selection:
     """Return what becomes of a state's rows. `nearby` are the commits that have written its further rows."""
     selector = _Selector(state, pairs, consent)
-    matches = {*state.matches}
     gone = [row for row in state.matches if selector.add_match(row)]
     selector.add_later_work(gone, steps)
     for row in state.further:
         selector.add_further(row, nearby, steps.get(row))
     for row in gone:
-        selector.add_family(runs.family(state, row, matches))
+        selector.add_family(runs.family_of_match(state, row))
     selector.add_parents()
     return selector.result
 
@@ -158,10 +158,11 @@ class _Selector:
     def add_parents(self) -> None:
         """Add the rows that are gone, and to which the rows so far would refer."""
         result = self.result
-        waiting, seen = [*result.entries.items()], {*result.entries}
+        waiting, seen = [*result.entries], set[Version]()
         while waiting:
-            for parent in self._needed(*waiting.pop()):
-                if parent in seen or not (pair := self._pairs.rows.get(parent)):
+            row = waiting.pop()
+            for parent in self._needed(row, result.entries.get(row) or result.parents[row]):
+                if parent in seen or parent in result.entries or not (pair := self._pairs.rows.get(parent)):
                     continue
                 seen.add(parent)
                 if not self._is_gone(parent):
@@ -173,12 +174,12 @@ class _Selector:
                 group = result.entries if may_return or pair.live else result.parents
                 self._add_return(parent, group)
                 if parent in group and not pair.live:
-                    waiting.append((parent, group[parent]))
-        for row in result.others.keys() & {*result.entries, *result.parents}:
+                    waiting.append(parent)
+        for row in [row for row in result.others if row in result.entries or row in result.parents]:
             del result.others[row]
 
     def _needed(self, row: Version, entry: Entry) -> Iterator[Version]:
-        for reference in self._state.parents.get(row, ()):
+        for reference in self._state.rows.references_from(row):
             places = entry.pair.shape.places(reference.columns)
             if not entry.after or any(entry.after[at] != entry.pair.old[at] for at in places):
                 yield reference.parent

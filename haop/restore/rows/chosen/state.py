@@ -5,7 +5,6 @@
 
 import copy
 import json
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, fields
@@ -18,6 +17,7 @@ from haop.backup.service import NotAtTarget
 from haop.clients.postgres.connection import query
 from haop.errors import Refused
 from haop.restore.rows.chosen.journal import Fate, Journal, Kind, Version
+from haop.restore.rows.chosen.kept import KeptRows
 from haop.restore.rows.chosen.question import Question
 from haop.restore.rows.migration import EarlierColumn
 from haop.restore.rows.reuse import Marks, files_query, parse_marks, steps_query
@@ -62,15 +62,6 @@ class Definition(NamedTuple):
     had_more: bool  # a grant, a sequence, a dependent object such as a view, or the expression of a generated column
 
 
-class Reference(NamedTuple):
-    """A foreign key of one row."""
-
-    child: Version
-    parent: Version
-    columns: tuple[str, ...]  # of the child
-    sets_default: bool  # ON DELETE
-
-
 class BadCondition(Refused):
     """PostgreSQL has refused the condition."""
 
@@ -93,13 +84,8 @@ class State:
         self.error: BadCondition | None = None
         self.matches: list[Version] = []
         self.further: list[Version] = []
-        self.values: dict[Version, bytes] = {}  # as COPY prints them
-        # The references to rows that may be gone, by parent and by child.
-        self.children: dict[Version, list[Reference]] = defaultdict(list)
-        self.parents: dict[Version, list[Reference]] = defaultdict(list)
-        self.referred: dict[Version, list[Version]] = defaultdict(list)  # the living parents of rows that may be gone
+        self.rows = KeptRows()
         self._files: dict[bytes, int] = {}  # by OID
-        self._keys: dict[bytes, tuple[tuple[str, ...], bool]] = {}
 
     def fate(self, version: Version) -> Fate:
         return self.journal.fate(version, self.position) if self.is_followed else Fate((), is_lost=True)
@@ -143,7 +129,7 @@ class State:
     def identity(self, version: Version) -> object:
         """Return what a row has in common with itself in another state, even if it was brought back in between."""
         table = self.tables[version.file]
-        pairs = zip(table.columns, self.values.get(version, b"").split(b"\t"), strict=False)
+        pairs = zip(table.columns, self.rows.get(version, b"").split(b"\t"), strict=False)
         return (table.oid, *(value for column, value in pairs if column.number in table.key)) if table.key else version
 
     def only(self, identities: Collection[object], nearby: Collection[int] = ()) -> Self:
@@ -167,7 +153,7 @@ class State:
             name, columns = format_table_name(each["root_name"]), [*map(EarlierColumn._make, each["columns"])]
             self.tables[each["file"]] = EarlierTable(**{**each, "root_name": name, "columns": columns})
         self._files = {str(table.oid).encode(): file for file, table in self.tables.items()}
-        self._keys = {str(key).encode(): ((*columns,), sets_default) for key, columns, sets_default in header["keys"]}
+        self.rows.foreign_keys = {key: ((*columns,), sets_default) for key, columns, sets_default in header["keys"]}
         self.definitions = {name: Definition(**each) for name, each in header["definitions"].items()}
         self.marks, self.schemas_file = parse_marks(header["files"], header["steps"]), header["schemas_file"]
 
@@ -177,18 +163,15 @@ class State:
                 continue
             below, above = self._version(child, child_ctid), self._version(parent, parent_ctid)
             if self.fate(above).may_be_gone:
-                reference = Reference(below, above, *self._keys[key])
-                self.children[above].append(reference)
-                self.parents[below].append(reference)
+                self.rows.add_reference(int(key), below, above)
             elif self.fate(below).deletion:
-                self.referred[below].append(above)
+                self.rows.add_living_parent(below, above)
         for line in _lines(dump):
             oid, ctid, role, *values = line.split(b"\t", 3)
             version = self._version(oid, ctid)
             if role != b"-":
                 (self.matches if role == b"m" else self.further).append(version)
-            if role != b"-" or version in self.parents or version in self.children:
-                self.values[version] = b"".join(values)
+            self.rows.add(version, b"".join(values), is_asked_for=role != b"-")
 
     def _version(self, oid: bytes, ctid: bytes) -> Version:
         return Version.parse(self._files[oid], ctid)

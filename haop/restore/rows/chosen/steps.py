@@ -40,9 +40,9 @@ def find(
     wanted = defaultdict[int, set[Version]](set)
     for lsn, version in (each for pairs in rows.values() for pair in pairs for each in pair):
         wanted[lsn].add(version)
-    values = {0: state.values}
+    values = {0: state.rows}
     for lsn in sorted(wanted.keys() - {0})[:_MOST_RECOVERIES]:
-        values[lsn] = recover(lsn, [*map(state.address, wanted[lsn])]).values
+        values[lsn] = recover(lsn, [*map(state.address, wanted[lsn])]).rows
     found = {}
     for row, pairs in rows.items():
         width = len(state.tables[row.file].columns)
