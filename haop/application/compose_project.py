@@ -112,7 +112,7 @@ def private_file(path: Path, text: str) -> Iterator[None]:
 
 def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
     """Run `docker compose` for the project, and return its output. Raises `CommandFailed`, and refuses a huge file."""
-    references.require_within_limits(existing_files(project))
+    references.require_within_limits(existing_files(project), project.env_files or [f"{project.folder}/.env"])
     options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]

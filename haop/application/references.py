@@ -1,14 +1,20 @@
 """Reads the paths that a Compose file names, and refuses a file that Compose would take minutes to read."""
 
-from collections.abc import Iterable, Iterator
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
 from haop.application import yaml_nodes
 from haop.application.yaml_nodes import Node, TooManyValues, YamlError
+from haop.core.project import env_file
 from haop.errors import Refused
+from haop.model import saved_text
 from haop.model.config import reading
+
+_VARIABLE = re.compile(r"\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
 
 
 def of(file: Path) -> tuple[tuple[str, str], ...]:
@@ -21,13 +27,27 @@ def of(file: Path) -> tuple[tuple[str, str], ...]:
     return ()
 
 
-def require_within_limits(files: Iterable[str]) -> None:
+def variables_of(env_files: Iterable[str]) -> dict[str, str]:
+    """Return the variables that Compose has for a project with these files."""
+    variables = dict[str, str]()
+    for file in env_files:
+        with suppress(OSError, UnicodeError):
+            variables |= env_file.values(saved_text.decode(Path(file).read_bytes()))
+    return {**variables, **os.environ}
+
+
+def interpolated(text: str, variables: Mapping[str, str]) -> str:
+    return _VARIABLE.sub(lambda found: variables.get(found[1] or found[3]) or found[2] or "", text)
+
+
+def require_within_limits(files: Iterable[str], env_files: Sequence[str]) -> None:
     """Refuse Compose files if one is past a limit, or includes or extends such a file."""
     pending, seen = [*map(Path, files)], set[Path]()
     while pending:
         if (file := pending.pop().resolve()) not in seen:
             seen.add(file)
-            pending += (file.parent / text for kind, text in of(file) if kind == "compose" and text.isprintable())
+            paths = (interpolated(text, variables_of(env_files)) for kind, text in of(file) if kind == "compose")
+            pending += (file.parent / path for path in paths if path.isprintable())
 
 
 @lru_cache(maxsize=32)

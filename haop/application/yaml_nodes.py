@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 _MERGE = "<<"
 _DEEPEST = 100
-MOST_VALUES = 200_000  # with each alias written out
+MOST_VALUES = 50_000  # with each alias written out
 
 
 class YamlError(Exception):
@@ -83,12 +83,22 @@ def parse(text: str) -> Node:
     anchors: dict[str, Node] = {}
     try:
         events = (event for event in yaml.parse(spaced, yaml.BaseLoader) if not isinstance(event, framing))
-        return Node("sequence", 0, len(text), children=[_node(event, events, anchors, 0) for event in events])
+        documents = Node("sequence", 0, len(text))
+        for event in events:
+            documents.children.append(document := _node(event, events, anchors, 0))
+            _count(documents, document.resolved.size)
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise YamlError(f"its line {line} is not valid YAML") from None
     except yaml.YAMLError, ValueError, OverflowError:
         raise YamlError("it has a character that YAML does not allow") from None
+    return documents
+
+
+def _count(node: Node, values: int) -> None:
+    node.size += values
+    if node.size > MOST_VALUES:
+        raise TooManyValues(f"it has over {MOST_VALUES:,} values, with its aliases written out")
 
 
 def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: int) -> Node:
@@ -112,9 +122,7 @@ def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: in
             child = _node(next(events) if key else inner, events, anchors, depth + 1)
             child.key, child.parent = key, node
             node.children.append(child)
-            node.size += child.resolved.size + (key.resolved.size - 1 if key else 0)
-            if node.size > MOST_VALUES:
-                raise TooManyValues(f"it has over {MOST_VALUES:,} values, with its aliases written out")
+            _count(node, child.resolved.size + (key.resolved.size - 1 if key else 0))
         # The end event of a block stands after the comments that follow the block.
         node.end = inner.end_mark.index if node.is_flow else node.children[-1].end
     if event.anchor:  # only after its content, so that the tree has no cycle

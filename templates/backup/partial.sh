@@ -27,11 +27,14 @@ make_sparse_files() {  # else the replay would fill them with zeros. One program
             # shellcheck disable=SC2086 # these paths have only digits
             (cd "$folder" && truncate -s "$bytes" $paths)
         done
+    : >"$folder/base/$kept_database/haop_marker"
 }
 
 # Without checksums, a record may change a page of which the WAL has no image. The replay has skipped such records, and has
 # named their files. The checkpoint leaves no page of a deleted file to be written.
 delete_sparse_files() {
+    # The replay of a CREATE DATABASE that ran during the backup copies the template again, with its sparse files.
+    if [ ! -e "$folder/base/$kept_database/haop_marker" ]; then refuse 'the WAL has created the database anew'; fi
     sed 's/[.].*//' "$private/excluded" | sort -u >"$private/relations"
     if grep -oE 'base/[0-9]+/[0-9]+' "$private/log" | sort -u | grep -vxFf "$private/relations" >/dev/null; then
         refuse 'the WAL does not fit a file that was recovered'
@@ -44,7 +47,13 @@ delete_sparse_files() {
 # tables that will be read as "sources".
 with_checks() {  # SQL
     if is_partial; then
-        echo "SELECT 1 / (oid = $kept_database AND dattablespace = 1663)::int FROM pg_catalog.pg_database WHERE datname = current_database();"
+        cat <<SQL
+DO \$\$ BEGIN
+    PERFORM FROM pg_catalog.pg_database AS d JOIN pg_catalog.pg_tablespace AS t ON t.oid = dattablespace
+    WHERE d.oid = $kept_database AND datname = pg_catalog.current_database() AND spcname = 'pg_default';
+    IF NOT FOUND THEN RAISE 'the database had other files then'; END IF;
+END \$\$;
+SQL
     fi
     printf '%s\n' "$1"
     if ! is_partial; then return; fi

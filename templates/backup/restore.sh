@@ -276,7 +276,8 @@ start_server() {  # returns when it accepts connections; for a standby, when it 
             refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)${unloadable:+; these libraries cannot be loaded:$unloadable}"
         fi
         sleep 0.02
-        if [ "$unmanaged" ] && [ "$(disk_space "$folder" | cut -d ' ' -f 1)" = 0 ]; then
+        # The replay fills the holes of sparse files, which the check before it has not counted.
+        if { [ "$unmanaged" ] || is_partial; } && [ "$(room_beside_reserve 262144)" = 0 ]; then
             refuse "the disk of $folder is full, but for the database's reserve: free some space"
         fi
     done

@@ -34,6 +34,8 @@ def shop(request):
             INSERT INTO child SELECT id, id, note FROM parent;
             UPDATE kept SET note = (SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 20000))
                 WHERE id = 1""")
+        database.write("""CREATE FUNCTION is_asked(int) RETURNS bool LANGUAGE plpgsql AS
+            'BEGIN RETURN $1 IN (SELECT id FROM public.asked); EXCEPTION WHEN OTHERS THEN RETURN false; END'""")
         database.sql("CREATE DATABASE template OWNER shop", "postgres")
         database.sql(f"CREATE TABLE kept AS SELECT md5(n::text) FROM generate_series(1, {3 * ROWS}) AS n", "template")
         take_backup(cluster)
@@ -101,7 +103,11 @@ def test_files_of_other_tables_take_no_space_and_cannot_be_read(shop):
 
 @pytest.mark.parametrize(
     ("condition", "expected"),
-    [("id = {id}", {"partial"}), ("id = {id} AND id IN (SELECT id FROM asked)", {"partial", "whole"})],
+    [
+        ("id = {id}", {"partial"}),
+        ("id = {id} AND id IN (SELECT id FROM asked)", {"partial", "whole"}),
+        ("id = {id} AND is_asked(id)", {"whole"}),
+    ],
 )
 def test_rows_return_with_their_dependents_also_if_the_condition_reads_another_table(
     shop, haop, recoveries, condition, expected

@@ -166,7 +166,7 @@ def suite(
     full: Annotated[bool, typer.Option("--full/--quick", help="Also run variants, such as partition-clients.")] = False,
     options: RunOptions,
 ) -> None:
-    """Run every drill that this cluster supports.
+    """Run the quick drills that this cluster supports; with --full, all.
 
     \b
     Exit codes:

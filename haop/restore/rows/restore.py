@@ -32,6 +32,7 @@ from haop.restore.tables.restore import destination
 from haop.restore.tables.selection import TableSelection
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
+from haop.system.waiting import in_background
 
 _SIZE = "SELECT coalesce(sum(pg_table_size(oid)), 0)::bigint FROM unnest(%s::oid[]) AS oid"
 
@@ -122,6 +123,9 @@ def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress)
         HaopError: a recovery or the comparison failed; the new schema is dropped again.
     """
     end = Target(lsn=Lsn(plan.scope.commits.last.lsn.position + 1))
+    # A replay uses one core, so these two read their WAL meanwhile.
+    after = in_background(lambda: Recovery.plan_for_running(cluster, end, NO_PROGRESS), name="plan the second recovery")
+    losses = in_background(lambda: _losses_so_far(cluster, plan), name="look for later losses")
 
     def fill(comparison: Comparison) -> None:
         _load(cluster, plan, comparison, plan.before, checks=checks, progress=progress)
@@ -130,16 +134,13 @@ def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress)
             checks.check_backup(recovery)
 
     def find_reuse(link: BoundedConnection, loaded: Comparison, now: dict[int, Marks], matched: set[int]) -> Reuse:
-        then, known = reuse.Then(loaded.marks, loaded.restored, plan.before.choice.stop), losses.result()
+        then = reuse.Then(loaded.marks, loaded.restored, plan.before.choice.stop)
         return reuse.find(
-            cluster, link, plan.scope, then=then, now=now, matched=matched, known=known, progress=progress
+            cluster, link, plan.scope, then=then, now=now, matched=matched, so_far=losses, progress=progress
         )
 
     mark, xids = earlier.mark(plan.scope), [each.xid for each in plan.earlier]
-    with ThreadPoolExecutor(1) as pool:  # A replay uses one core, so these two read their WAL meanwhile.
-        after = pool.submit(Recovery.plan_for_running, cluster, end, NO_PROGRESS)
-        losses = pool.submit(_losses_so_far, cluster, plan)
-        prepared = prepare(cluster, plan.live, fill, find_reuse, progress, mark=mark, undo_xids=xids)
+    prepared = prepare(cluster, plan.live, fill, find_reuse, progress, mark=mark, undo_xids=xids)
     warnings = (Remark(Verdict.NOTE, text) for text in after.result().remarks if text not in plan.remarks)
     return replace(prepared, remarks=[*warnings, *prepared.remarks, *_staying(plan.scope, prepared)])
 
@@ -164,10 +165,7 @@ def _require_parents(chosen: Scope, tables: Sequence[Table]) -> None:
 
 
 def _losses_so_far(cluster: Cluster, plan: Plan) -> reuse.Losses:
-    """Examine the tables and their parents, unless the undo may only bring back rows that refer to nothing."""
-    chosen, tables = plan.scope, plan.live.description.tables
-    if chosen.deleted.keys() >= chosen.tables.keys() and not any(table.parents for table in tables):
-        return reuse.Losses(set(), chosen.began)
+    chosen = plan.scope
     with session(cluster, plan.live.endpoint, chosen.database) as link:
         stop, watched = plan.before.choice.stop, plan.live.watched
         return reuse.find_losses(cluster, link, chosen, watched, since=chosen.began, before=stop, progress=NO_PROGRESS)

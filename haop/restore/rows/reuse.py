@@ -6,6 +6,7 @@ Otherwise nothing tells a new row with an old key from an edited row.
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import NamedTuple
@@ -155,7 +156,7 @@ def find(
     then: Then,
     now: Mapping[int, Marks],
     matched: Collection[int],
-    known: Losses,
+    so_far: Future[Losses],
     progress: Progress,
 ) -> Reuse:
     """Examine the tables of an undo, and their parents. In the `matched` tables it knows live rows by key alone."""
@@ -165,12 +166,15 @@ def find(
     rewritten = {oid for oid in existing if then.marks[oid].is_rewritten_in(now[oid])}
     restarted = reset & rewritten
     unsure = (reset | rewritten | (existing | restored).intersection(matched)) - restarted
-    names = _names(link, unsure)
+    created = now.keys() - then.marks.keys()
+    if not (names := _names(link, unsure)):
+        return Reuse(restarted, created, ())
+    known = so_far.result()
     later = find_losses(cluster, link, scope, unsure, since=known.until, before=then.stop, progress=progress)
     losses = [(oid, is_emptied) for oid, is_emptied in known.tables | later.tables if oid in names]
     lost = {oid for oid, _ in losses}
     restarted |= {oid for oid, is_emptied in losses if is_emptied or oid in reset}
-    return Reuse(restarted, now.keys() - then.marks.keys(), sorted(names[oid] for oid in lost - restarted))
+    return Reuse(restarted, created, sorted(names[oid] for oid in lost - restarted))
 
 
 def _names(link: BoundedConnection, tables: Collection[int]) -> dict[int, TableName]:
@@ -188,8 +192,7 @@ def find_losses(
     progress: Progress,
 ) -> Losses:
     """Read the WAL from a time on for the losses of these tables. `before` is the last record of the earlier state."""
-    if not (names := _names(link, tables)):
-        return Losses(set(), since)
+    names = _names(link, tables)
     ((until,),) = link.execute("SELECT clock_timestamp()")
     roots = members(link, names) | {oid: oid for oid in names}
     roots |= {oid: scope.live_oid(oid) for oid in scope.with_earlier_oids(names)}

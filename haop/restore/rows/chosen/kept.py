@@ -82,7 +82,7 @@ class KeptRows(Mapping[Version, bytes]):
             yield Reference(version_at(child_file, child), version_at(parent_file, parent), *self.foreign_keys[key])
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class StoredValues(Sequence[bytes]):
     """The values of one kept row, which are read when they are used."""
 

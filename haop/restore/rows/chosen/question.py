@@ -1,5 +1,6 @@
 """The table and the condition that the operator has named, checked against the live database."""
 
+import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,9 @@ from haop.restore.rows.tables import Table, describe
 from haop.restore.tables import unneeded
 
 _MOST_BYTES = 30_000  # Linux allows 128 KiB for an argument, and JSON may escape each character
+_FUNCTIONS = """
+    SELECT lower(proname) FROM pg_proc JOIN pg_language ON pg_language.oid = prolang
+    WHERE pg_proc.oid >= 16384 AND lanname NOT IN ('c', 'internal')"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,8 +85,14 @@ def ask(link: BoundedConnection, database: str, table: str, condition: str, colu
         own_files=[files[str(each.oid)] for each in members],
         files={*files.values()},
         connected=connected,
-        others=unneeded.beside(link, connected),
+        others=None if _may_call_function(link, condition) else unneeded.beside(link, connected),
     )
+
+
+def _may_call_function(link: BoundedConnection, condition: str) -> bool:
+    """Return whether a condition names a user's function, which could catch the error for a table that is left out."""
+    words = {*re.findall(r"[\w$]+", condition.lower())}
+    return any(name in words for (name,) in link.execute(_FUNCTIONS))
 
 
 def readable(command: str, condition: str) -> str:

@@ -1,6 +1,7 @@
 """`haop restore rows`: finds the state, selects the rows, and hands them to the undo."""
 
 import shlex
+import sqlite3
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -16,7 +17,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.cluster import Cluster
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.model.text import plural
@@ -290,8 +291,12 @@ def planning(cluster: Cluster, request: RowsRequest, progress: Progress) -> Iter
         Refused: the table does not exist or has no key, or no backup reaches the target.
     """
     planner = Planner(cluster, request, progress)
-    with closing(planner.search):
-        yield planner
+    try:
+        with closing(planner.search):
+            yield planner
+    except sqlite3.OperationalError as error:
+        hint = "free some space in /var/tmp, or name another folder in the variable TMPDIR"
+        raise HaopError(f"haop cannot keep the rows in a temporary file: {error}", hint=hint) from error
 
 
 def execute(cluster: Cluster, plan: Plan, live: Live, progress: Progress) -> Prepared:

@@ -68,7 +68,7 @@ def family_of_match(state: State, row: Version) -> Family:
     return _families(state, state.journal.since)(row)
 
 
-@lru_cache(maxsize=4)
+@lru_cache(maxsize=64)
 def _families(state: State, _journal_start: int) -> Callable[[Version], Family]:
     """A journal that begins earlier has numbered its writes anew."""
     return cache(partial(family, state, others={*state.matches}))
