@@ -72,6 +72,21 @@ _STEPS = {
     ),
 }
 _WITH_MEMORY = "{:.0f} s; {:.0f} MiB"
+_LOOKS = ("status", "doctor", "backup", "backup list", "backup verify")
+_LADDER = ("drill restore", "restore cluster", "adopt", "check", "switchover")
+# The shapes of growth.py, each with its usual size and its commands.
+_SHAPES = {
+    "tables": ("300 tables", ("protect", *_LOOKS, "backup changes", "restore table", "undo", "restore rows", *_LADDER)),
+    "databases": ("5 databases", ("protect", *_LOOKS, "backup changes", "restore table", *_LADDER)),
+    "wide_rows": ("200 wide rows", ("protect", "backup changes", "undo", "restore rows", "restore table")),
+    "dependents": ("100,000 dependent rows", ("protect", "backup changes", "restore rows")),
+    "files": ("100,000 files", ("protect", *_LOOKS, "restore file")),
+    "history": (
+        "4 backups with snapshots",
+        ("protect", *_LOOKS, "backup deployments", "backup changes", "restore table", "restore file", "backup prune"),
+    ),
+}
+_COST = "{:.1f} s; {:.0f} MiB"
 TABLES = {
     "survival": Table(
         "write gap in seconds; rows lost",
@@ -302,6 +317,24 @@ TABLES = {
             "restore": ("the restore, beside the sum of ten with `--only`", ("{:.0f} s", "{:.0f} s", "{:.2f}")),
         },
     ),
+    "one_table": Table(
+        "",
+        {"release": "0.6.0", "checkout": "this version", "ratio": "ratio"},
+        {
+            "seconds": ("`haop restore table`", ("{:.1f} s", "{:.1f} s", "{:.2f}")),
+            "disk": ("peak of the disk space that it takes", ("{:,.0f} MB", "{:,.0f} MB", "{:.2f}")),
+        },
+    ),
+    "growth": Table(
+        "usual size: command",
+        {"usual": "usual", "large": "ten times that", "growth": "ratios"},
+        {
+            f"{shape}: {command}": (f"{size}: `{command}`", (_COST, _COST, "{:.1f}; {:.1f}"))
+            for shape, (size, commands) in _SHAPES.items()
+            for command in commands
+        },
+        unshown=("history: protect",),  # It runs before there is a history.
+    ),
 }
 
 
@@ -312,7 +345,9 @@ def record(table: str, column: str, cells: Mapping[str, Cell]) -> None:
         if row not in TABLES[table].rows or column not in TABLES[table].columns:
             raise KeyError(f"the table {table} has no cell for {row}, {column}")
         numbers = cell if isinstance(cell, Sequence) else [cell]
-        figures[table][row][column] = cell if isinstance(cell, str) else [round(each, 4) for each in numbers]
+        figures.setdefault(table, {}).setdefault(row, {})[column] = (
+            cell if isinstance(cell, str) else [round(each, 4) for each in numbers]
+        )
     # One line for each cell, so that a diff shows the figures that changed.
     text = re.sub(r"\[[^]]*]", lambda cell: json.dumps(json.loads(cell[0])), json.dumps(figures, indent=2))
     FIGURES.write_text(text + "\n")

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks import stack
+from benchmarks.figures import record
 from benchmarks.size import FILL, ROWS
 from benchmarks.stack import Stack
 from tests import support
@@ -38,6 +39,8 @@ def main() -> None:
             cells = {name: _restore(shop, haop) for name, haop in sides.items()}
     cells["ratio"] = {row: cell / cells["release"][row] for row, cell in cells["checkout"].items()}
     print(cells)
+    for column, figures in cells.items() if gigabytes == _GIGABYTES else ():
+        record("one_table", column, figures)
 
 
 def _fill(shop: Stack, gigabytes: int) -> None:

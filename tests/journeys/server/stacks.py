@@ -135,7 +135,7 @@ def proxy(names):
     )
     service = {
         "image": PROXY,
-        "command": ["/haproxy", "-f", "/settings/proxy"],
+        "command": ["/haproxy", "-W", "-f", "/settings/proxy"],
         "stop_signal": "SIGTERM",
         "ports": [f"{PORT}:{PORT}"],
         "networks": ["web"],
