@@ -34,7 +34,7 @@ def version():
     "history",
     [
         *named(IN_MATRIX),
-        pytest.param(shortened(drawn(SEED)), marks=pytest.mark.ci, id="seeded"),
+        pytest.param(shortened(drawn(SEED)), id="seeded"),
         *(pytest.param(history, marks=pytest.mark.soak) for history in named(CHOSEN)),
     ],
     ids=lambda history: history.seed,
