@@ -35,6 +35,11 @@ class ComposeProject:
         """Return what stands for the project of a container of `docker run`; see `listing.of_stack`."""
         return cls(name=f"/{container}", folder="", files=())
 
+    @property
+    def variable_files(self) -> Sequence[str]:
+        """The files from which Compose takes variables. The last one wins."""
+        return self.env_files or [f"{self.folder}/.env"]
+
 
 def configuration(
     project: ComposeProject, *services: str, variables: Mapping[str, str] | None = None
@@ -112,7 +117,7 @@ def private_file(path: Path, text: str) -> Iterator[None]:
 
 def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
     """Run `docker compose` for the project, and return its output. Raises `CommandFailed`, and refuses a huge file."""
-    references.require_within_limits(existing_files(project), project.env_files or [f"{project.folder}/.env"])
+    references.require_within_limits(existing_files(project), project.variable_files)
     options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]

@@ -33,7 +33,7 @@ def declared_image(own_project: Project, override: Override) -> str | None:
         HaopError: Compose cannot read the files.
     """
     project = override.project
-    paths = (*override_file.compose_files(override), *(project.env_files or [f"{project.folder}/.env"]))
+    paths = (*override_file.compose_files(override), *project.variable_files)
     version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
     if (known := DECLARED_IMAGE.read_if_intact(own_project)) and known.files == version:
         return known.image

@@ -12,7 +12,7 @@ def find(project: ComposeProject) -> tuple[list[str], list[str]]:
 
     Each path begins with ".", "~" or "/", like the source of a mount. It need not exist.
     """
-    site, env_files = ComposeLocation.of(project), project.env_files or [f"{project.folder}/.env"]
+    site, env_files = ComposeLocation.of(project), project.variable_files
     variables = references.variables_of(env_files) | {"HOME": "~", "PWD": "."}
     files = [path_origins.relative(each, project.folder) for each in (*project.files, *env_files)]
     pending, contexts = [(each, project.folder) for each in project.files], list[str]()

@@ -63,12 +63,7 @@ def of_project(project: ComposeProject, record: DockerRecord) -> ShellVariables:
     compose_files = dict.fromkeys((*(path for path in included if path not in project.files), *project.files))
     texts = {name: text for name in inputs for text in _read([site.locate(name)])}
     service_files = {path: text for name, text in texts.items() for path in (os.path.normpath(name), site.locate(name))}
-    return find(_read(compose_files), _read(env_files(project)), record, service_files)
-
-
-def env_files(project: ComposeProject) -> Sequence[str]:
-    """Return the files from which Compose takes variables. The last one wins."""
-    return project.env_files or [f"{project.folder}/.env"]
+    return find(_read(compose_files), _read(project.variable_files), record, service_files)
 
 
 def find(

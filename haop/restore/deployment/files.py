@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.application import recreation, shell_variables
+from haop.application import recreation
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import anonymous_name
 from haop.application.docker_record import service_of
@@ -148,7 +148,7 @@ def changed_keys(returning: FileReturn, present: Manifest) -> list[str]:
     earlier, now = dict[str, str](), dict[str, str]()
     for text in returning.differences.texts.values():
         earlier |= env_file.values(text.removeprefix("\ufeff"))
-    for file in shell_variables.env_files(ComposeProject(**present.project)):
+    for file in ComposeProject(**present.project).variable_files:
         with suppress(OSError):
             now |= env_file.values(saved_text.decode(Path(file).read_bytes(), "replace"))
     return sorted(key for key in earlier.keys() | now.keys() if earlier.get(key) != now.get(key))
@@ -223,7 +223,7 @@ def _tracked(folder: str) -> Iterator[str]:
 
 def _env_paths(manifest: Manifest) -> Iterator[str]:
     project = ComposeProject(**manifest.project)
-    for file in shell_variables.env_files(project) if manifest.has_compose_files else ():
+    for file in project.variable_files if manifest.has_compose_files else ():
         yield snapshot_path(
             manifest.folder + file.removeprefix(project.folder) if is_in(file, project.folder) else file
         )

@@ -18,7 +18,7 @@ def restore(manifest: Manifest, site: ComposeLocation, operator: Operator) -> No
     if not (manifest.has_compose_files and manifest.docker.all_containers):
         return
     project = compose_files.moved(ComposeProject(**manifest.project), Path(site.folder))
-    found, file = shell_variables.of_project(project, manifest.docker), Path(shell_variables.env_files(project)[-1])
+    found, file = shell_variables.of_project(project, manifest.docker), Path(project.variable_files[-1])
     if names := [name for name in found.unknown if name not in os.environ]:
         operator.caution(f"no file and no container had {', '.join(names)}; set that in {file.name}")
     if not found.values or (file.exists() and _HEADING.encode() in file.read_bytes()):
