@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 from urllib.parse import unquote
 
-from haop.clients.postgres import roles
+lazy from haop.clients.postgres import roles
 
 _URL = re.compile(r"://(?P<user>[^:/@\s]+):(?P<password>\S*)@(?P<host>[\w.-]+)(:\d+)?(/(?P<database>[^?\s]*))?")
 _CONNECTION_STRING = re.compile(r"(?i)\bpassword=(?:'([^']*)'|([^\s;&]+))")

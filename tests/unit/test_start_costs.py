@@ -26,9 +26,15 @@ def test_status_looks_for_edits_without_the_code_of_adoptions() -> None:
 
 def test_job_of_the_snapshots_loads_no_client_and_no_configuration() -> None:
     """Each job compiles its modules anew."""
-    script = "import sys, haop.backup.files.worker.__main__; print(*sys.modules)"
+    script = "import sys, haop.backup.files.worker.dispatch; print(*sys.modules)"
     modules = run((sys.executable, "-P", "-c", script)).stdout.split()
-    assert not {"docker", "urllib3", "haop.model.config.spec"} & {*modules}
+    assert not {"docker", "urllib3", "http.server", "haop.model.config.spec"} & {*modules}
+
+
+def test_survey_of_the_mounts_loads_no_other_job_and_no_client_of_postgresql() -> None:
+    script = "import sys, haop.backup.files.worker.__main__, haop.backup.files.survey; print(*sys.modules)"
+    modules = run((sys.executable, "-P", "-c", script)).stdout.split()
+    assert not {"psycopg", "haop.backup.files.worker.restic"} & {*modules}
 
 
 def rendered(folder: Path, text: str) -> tuple[str, int]:

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import asdict
 from functools import partial
 from itertools import count
@@ -13,53 +13,17 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import (
-    attachment,
-    backend,
-    deleted,
-    listing,
-    machine_root,
-    maintenance,
-    repositories,
-    restore,
-    snapshot,
-    swap,
-    version_comparison,
-    version_staging,
-)
-from haop.backup.files.worker.repositories import Repositories
-from haop.backup.files.worker.restic import Restic
-from haop.backup.store.remote import Store
+from haop.backup.files.worker import machine_root
 from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 
+# A job has to compile all that it imports, and a survey shares few modules with the other jobs.
+lazy from haop.backup.files import survey
+lazy from haop.backup.files.worker import dispatch
+
 _IDLE_SECONDS = 60  # then the command that shares the container was killed
 _SURVEY_SECONDS = 60
-_READING: dict[type, Callable[[Repositories, Any], object]] = {
-    protocol.ListSnapshots: listing.list_snapshots,
-    protocol.ReadManifest: listing.read_manifest,
-    protocol.Restore: restore.run,
-    protocol.FindDeleted: deleted.find,
-    protocol.Check: maintenance.check,
-    protocol.Fetch: attachment.fetch,
-    protocol.CompareVersion: version_comparison.compare,
-    protocol.StageVersion: version_staging.stage,
-}
-_WRITING: dict[type, Callable[[Repositories, Any], object]] = {
-    protocol.Inspect: repositories.inspect,
-    protocol.Attach: attachment.store,
-    protocol.Take: snapshot.take,
-    protocol.Prune: maintenance.prune,
-    protocol.Repair: maintenance.repair,
-}
-_WITHOUT_REPOSITORY: dict[type, Callable[[Any], object]] = {
-    protocol.FindFiles: swap.find_files,
-    protocol.Swap: swap.swap,
-    protocol.Settle: swap.settle,
-    protocol.InstallVersion: version_staging.install,
-    protocol.DiscardVersion: version_staging.discard,
-}
 
 
 def main() -> None:
@@ -69,22 +33,12 @@ def main() -> None:
     requests = _requests()
     request = next(requests)
     send = partial(_send, sys.stderr if request["kind"] == "Fetch" else sys.stdout)
-    store = converted(request["store"], Store) if request["store"] else None
     try:
         if request["kind"] == "Survey":
             _survey(request["job"])
             return
-        if (kind := getattr(protocol, request["kind"])) in _WITHOUT_REPOSITORY:
-            send(result=_WITHOUT_REPOSITORY[kind](converted(request["job"], kind)))
-            return
-        writes = kind in _WRITING
-        found = Repositories(Restic(backend.connect(store, writes=writes), lambda text: send(progress=text)))
-        while True:
-            kind = getattr(protocol, request["kind"])
-            send(result=(_READING | _WRITING)[kind](found, converted(request["job"], kind)))
-            if not request["is_shared"]:
-                return
-            request = next(requests)
+        for result in dispatch.results(request, requests, lambda text: send(progress=text)):
+            send(result=result)
     except protocol.SnapshotsLost as error:
         send(lost=error.message)
     except (HaopError, OSError) as error:
@@ -93,7 +47,6 @@ def main() -> None:
 
 def _survey(job: Any) -> None:
     """Run the survey with a deadline. A dead NFS server blocks a process until it is killed, and no handler runs."""
-    from haop.backup.files import survey  # noqa: PLC0415 - no other job needs its many imports
 
     def give_up() -> None:
         _send(sys.stdout, error="a file system with a mount of the application does not answer")

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Self
 
 from haop.backup.files.protocol import BACKUPS, WORK
-from haop.backup.files.worker import rest_server
 from haop.backup.files.worker.lister import BucketLister, Lister, LocalLister, SftpLister
 from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
 from haop.backup.sftp_address import SftpAddress
@@ -20,6 +19,7 @@ from haop.backup.store import failures
 from haop.backup.store.remote import Store, rclone_variables
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs, state_file
+lazy from haop.backup.files.worker import rest_server
 
 _OF_OTHERS = 0o077
 _KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
