@@ -90,12 +90,13 @@ class Mirror:
         """Remove from the mirror the files whose originals are gone, unless the whole folder is being removed."""
         if not (self._is_complete(self.folder) and (target := self._mirror_folder())):
             return
-        gone = [self.folder / name for name, _ in self._scan(target) if not os.path.lexists(f"{self.folder}/{name}")]
-        if gone:
-            time.sleep(_REMOVAL_SECONDS)
-        for path in gone:
+        gone = [name for name, _ in self._scan(target) if not os.path.lexists(f"{self.folder}/{name}")]
+        if all((target / name).is_dir() for name in gone):
+            return  # An empty folder, such as that of a command's locks, does no harm and is not worth the wait.
+        time.sleep(_REMOVAL_SECONDS)
+        for name in gone:
             if self._is_complete(self.folder):
-                copy_or_warn(path)
+                copy_or_warn(self.folder / name)
 
     @contextmanager
     def in_use(self) -> Iterator[None]:

@@ -72,6 +72,14 @@ def test_the_removal_of_a_record_is_followed_but_not_that_of_the_home(home):
     assert mirrored(home) == {"b": b"b"}
 
 
+def test_a_command_does_not_wait_at_its_end_for_the_folder_of_its_locks(home, monkeypatch):
+    monkeypatch.setattr(mirror, "time", clock := Mock())
+    (home / "guard/claims").mkdir(parents=True)
+    with mirror.for_path(home).in_use():
+        (home / "guard/claims").rmdir()
+    clock.sleep.assert_not_called()
+
+
 def test_a_mirror_on_a_full_disk_lacks_a_record_rather_than_keep_an_old_one(home, monkeypatch):
     def fail(*_):
         raise OSError(errno.ENOSPC, "full")
