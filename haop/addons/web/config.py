@@ -220,7 +220,7 @@ class Redis(InNewCluster):
             listens_on=PORT,
             secrets={PurePosixPath("password"): f"{context.secrets['REDIS_PASSWORD']}\n"},
             volume=Volume(target="/data"),
-            health=HealthCheck(script="redis.sh", arguments=("health",), interval="10s", timeout="3s", retries=2),
+            health=HealthCheck(script="redis.sh", arguments=("health",), interval="10s", timeout="30s", retries=2),
         )
 
 
