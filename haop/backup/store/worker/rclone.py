@@ -20,6 +20,8 @@ NO_FOLDER = 3  # rclone's exit code
 _NO_HEAD_OBJECT = "--s3-no-head-object"
 _LARGE_BYTES = 200 * 2**20  # rclone uploads a larger file in parts.
 _FROM_INPUT = ("--files-from-raw", "-")
+# With its defaults, Go's garbage collector takes a sixth of a download's time.
+_RARE_COLLECTIONS = {"GOGC": "400", "GOMEMLIMIT": "384MiB"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +115,8 @@ class Rclone:
 
     def download(self, folder: str, paths: Iterable[str], target: Path, *options: str) -> None:
         """Copy objects of a folder to the same paths below `target`. One that is missing is left out."""
-        self.run("copy", f"closed:{folder}", str(target), *_FROM_INPUT, *options, names=paths)
+        rclone = replace(self, variables={**self.variables, **_RARE_COLLECTIONS})
+        rclone.run("copy", f"closed:{folder}", str(target), *_FROM_INPUT, *options, names=paths)
 
     def readable(self, paths: Iterable[str]) -> set[str]:
         """Read objects without keeping them, and return the paths of those that exist."""
