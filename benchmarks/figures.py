@@ -36,7 +36,9 @@ SIDES = {
     "Patroni fastest": "Patroni",
 }
 _OUTAGE, _OUTAGES = "{0:.1f}; {1:,}", "{0:.2f} ({2:.2f} to {3:.2f}); {1:,}"
-_OFFSITE_LOSS = "It loses 90 s of writes with the machine, and nothing after a mistake."
+_OFFSITE_LOSS = (
+    "It loses 90 s of writes with the machine. After a mistake it loses nothing, unless the WAL archive has a gap."
+)
 # The project's README has one row for each column of "survival": its label, what it survives, the most that it can
 # lose by the manual's page on guarantees, and its costs beside the measured ones.
 _STEPS = {
@@ -111,14 +113,13 @@ TABLES = {
             "backup": ("the first backup; peak memory", _WITH_MEMORY),
             "offsite": ("its offsite copy; peak memory", _WITH_MEMORY),
             "restore": ("write gap of the lost machine; peak memory", _WITH_MEMORY),
-            "release": ("the same write gap with the last release", "{:.0f} s"),
             "dump": ("write gap of a plain container with `pg_restore --jobs=2`", "{:.0f} s"),
-            "ratios": ("as a share of that: this version; the last release", "{:.2f}; {:.2f}"),
+            "ratio": ("haop's write gap as a share of that", "{:.2f}"),
         },
     ),
     "costs": Table(
         "medians",
-        {"checkout": "an adopted stack"},
+        {"measured": "an adopted stack"},
         {
             "page-kept": ("rate of a page on a kept connection, as a share of the plain container's", "{:.2f}"),
             "page": ("the same with a connection for each page, which is Django's default", "{:.2f}"),
@@ -149,7 +150,7 @@ TABLES = {
     ),
     "idle": Table(
         "share of a core",
-        {"release": "the last release", "checkout": "this version"},
+        {"measured": "measured"},
         {
             "added": ("all that haop adds", "{:.2f} %"),
             "db": ("in the database's container, beyond the plain container", "{:.2f} %"),
@@ -160,13 +161,13 @@ TABLES = {
     ),
     "retention": Table(
         "after 120 days",
-        {"release": "the last release", "checkout": "this version", "ratio": "ratio"},
+        {"measured": "measured"},
         {
-            "backups": ("full backups", ("{:.0f}", "{:.0f}", "{:.2f}")),
-            "period": ("days in which any moment can be restored", ("{:.0f}", "{:.0f}", "{:.2f}")),
-            "repository": ("the repository, with the WAL", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
-            "uploaded": ("uploaded in the last week", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
-            "full": ("the newest backup", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
+            "backups": ("full backups", "{:.0f}"),
+            "period": ("days in which any moment can be restored", "{:.0f}"),
+            "repository": ("the repository, with the WAL", "{:.0f} MiB"),
+            "uploaded": ("uploaded in the last week", "{:.0f} MiB"),
+            "full": ("the newest backup", "{:.0f} MiB"),
         },
     ),
     "failover": Table(
@@ -230,13 +231,7 @@ TABLES = {
     ),
     "idle_files": Table(
         "in an hour",
-        {
-            "release_few": "10 files, 0.6.0",
-            "checkout_few": "10 files",
-            "release_many": "100,000 files, 0.6.0",
-            "checkout_many": "100,000 files",
-            "busy": "a new file each minute",
-        },
+        {"few": "10 files", "many": "100,000 files", "busy": "a new file each minute"},
         {
             "requests": ("requests to the store", "{:.0f}"),
             "of_files": ("of those, for the files", "{:.0f}"),
@@ -305,24 +300,21 @@ TABLES = {
     ),
     "whole_machine": Table(
         "",
-        {"measured": "ten stacks", "beside": "beside", "ratio": "ratio"},
+        {"measured": "ten stacks"},
         {
-            "memory": (
-                "idle memory that haop adds, beside 0.6.0's for one stack",
-                ("{:.0f} MiB", "{:.0f} MiB", "{:.1f}"),
-            ),
-            "processor": ("idle processor time in an hour, likewise", ("{:.0f} s", "{:.0f} s", "{:.1f}")),
-            "networks": ("networks that haop adds, likewise", "{:.0f}"),
-            "list": ("`haop list`, beside one `haop status`", ("{:.2f} s", "{:.2f} s", "{:.1f}")),
-            "restore": ("the restore, beside the sum of ten with `--only`", ("{:.0f} s", "{:.0f} s", "{:.2f}")),
+            "memory": ("idle memory that haop adds", "{:.0f} MiB"),
+            "processor": ("idle processor time that haop adds in an hour", "{:.0f} s"),
+            "networks": ("networks that haop adds", "{:.0f}"),
+            "list": ("`haop list`; one `haop status`; their ratio", "{:.2f} s; {:.2f} s; {:.1f}"),
+            "restore": ("the restore; the sum of ten with `--only`; their ratio", "{:.0f} s; {:.0f} s; {:.2f}"),
         },
     ),
     "one_table": Table(
         "",
-        {"release": "0.6.0", "checkout": "this version", "ratio": "ratio"},
+        {"measured": "measured"},
         {
-            "seconds": ("`haop restore table`", ("{:.1f} s", "{:.1f} s", "{:.2f}")),
-            "disk": ("peak of the disk space that it takes", ("{:,.0f} MB", "{:,.0f} MB", "{:.2f}")),
+            "seconds": ("`haop restore table`", "{:.1f} s"),
+            "disk": ("peak of the disk space that it takes", "{:,.0f} MB"),
         },
     ),
     "growth": Table(

@@ -4,7 +4,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -116,38 +116,33 @@ def container_process(cluster: Cluster, node: str) -> psutil.Process:
     return psutil.Process(int(_output(("docker", "inspect", "-f", "{{.State.Pid}}", container))))
 
 
-def haop(root: Path, *words: str, command: Sequence[str] = (HAOP,)) -> str:
+def haop(root: Path, *words: str) -> str:
     """Run a haop command in that project and return its output.
 
     Raises:
         CommandFailed: the command failed.
     """
-    done = subprocess.run((*command, "-C", str(root), *words), capture_output=True, text=True, check=False)
+    done = subprocess.run((HAOP, "-C", str(root), *words), capture_output=True, text=True, check=False)
     if done.returncode:
         raise CommandFailed(f"haop {words[0]} ended with code {done.returncode}: {(done.stderr or done.stdout)[-500:]}")
     return done.stdout
 
 
 @contextmanager
-def haop_side(runtime: str, folder: Path, command: Sequence[str] = (HAOP,), name: str = "bench") -> Iterator[HaopSide]:
+def haop_side(runtime: str, folder: Path) -> Iterator[HaopSide]:
     """Run a haop cluster with a guard in a new folder, and destroy it afterwards.
 
     Raises:
         HaopError: it did not come up.
     """
-    root = folder / f"shop-{os.getpid()}-{name}"
-    options = (f"--runtime={runtime}", f"--postgres={MAJOR}", f"--database={APPLICATION}", *without_backups(command))
-    _output((*command, "init", str(root), *options, f"--first-port={support.free_ports(3)}"))
+    root = folder / f"shop-{os.getpid()}-bench"
+    options = (f"--runtime={runtime}", f"--postgres={MAJOR}", f"--database={APPLICATION}", "--no-backup")
+    _output((HAOP, "init", str(root), *options, f"--first-port={support.free_ports(3)}"))
     try:
-        haop(root, "up", command=command)
+        haop(root, "up")
         yield HaopSide(Cluster.of(load(root)))
     finally:
-        haop(root, "down", "--volumes", "--yes", command=command)
-
-
-def without_backups(command: Sequence[str]) -> tuple[str, ...]:
-    """Return the option that declines backups; none for a release that takes them only when asked."""
-    return ("--no-backup",) if "--no-backup" in _output((*command, "init", "--help")) else ()
+        haop(root, "down", "--volumes", "--yes")
 
 
 def _output(argv: tuple[str, ...]) -> str:

@@ -1,9 +1,9 @@
-"""The processor time and memory that haop adds to an idle stack with alerts and a store, beside the last release.
+"""The processor time and memory that haop adds to an idle stack with alerts and a store.
 
-The figures come from the containers' cgroups, and include the database's share. With --stacks, so many stacks of this
-checkout idle together. Afterwards each must archive a new row, and send an alert when its database stops.
+The figures come from the containers' cgroups, and include the database's share. With --stacks, so many protected
+stacks idle together. Afterwards each must archive a new row, and send an alert when its database stops.
 
-Needs root, git's history, and Docker on this machine's kernel.
+Needs root, and Docker on this machine's kernel.
 """
 
 import argparse
@@ -12,7 +12,6 @@ import logging
 import os
 import statistics
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -30,7 +29,6 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
-from tests.releases import versions
 
 _AUTOVACUUM_SECONDS, _UPLOAD_SECONDS, _IDLE_SECONDS = 75, 180, 300
 _AT_ONCE, _MEMORY_SAMPLES = 3, 5
@@ -40,17 +38,15 @@ _ARCHIVED = """SELECT count(*) FROM pg_stat_replication
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--stacks", type=int, default=1, help="of this checkout; figures are recorded only for 1")
+    parser.add_argument("--stacks", type=int, default=1, help="protected ones; figures are recorded only for 1")
     parser.add_argument("--seconds", type=int, default=_IDLE_SECONDS, help="figures are recorded only for the default")
     options = parser.parse_args()
     logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
     with ExitStack() as everything:
         store, inbox = everything.enter_context(Store(docker_bridge()).running()), everything.enter_context(_inbox())
-        release = everything.enter_context(versions.released(versions.LAST))
-        pythons = {"plain": sys.executable, "release": release.python}
-        pythons |= {f"checkout{number}": sys.executable for number in range(options.stacks)}
-        sides = everything.enter_context(_stacks(pythons, store, inbox, shares_network=options.stacks > 1))
+        names = ["plain", *(f"protected{number}" for number in range(options.stacks))]
+        sides = everything.enter_context(_stacks(names, store, inbox, shares_network=options.stacks > 1))
         settle([*sides.values()], min(1, options.seconds / _IDLE_SECONDS))
         shares = idle(sides, options.seconds)
         del sides["plain"]
@@ -62,28 +58,20 @@ def main() -> None:
         name: {**each, "db": each["db"] - plain, "added": sum(each.values()) - plain} for name, each in shares.items()
     }
     for name, each in cells.items():
-        print(
-            name,
-            {row: round(share, 3) for row, share in each.items()},
-            f"ratio {each['added'] / cells['release']['added']:.2f}",
-        )
+        print(name, {row: round(share, 3) for row, share in each.items()})
     print(f"the plain container: {plain:.3f}")
     if (options.stacks, options.seconds) == (1, _IDLE_SECONDS):
-        record("idle", "release", cells["release"])
-        record("idle", "checkout", cells["checkout0"])
+        record("idle", "measured", cells["protected0"])
 
 
 @contextmanager
-def _stacks(
-    pythons: Mapping[str, str], store: Store, inbox: Inbox, *, shares_network: bool
-) -> Iterator[dict[str, Stack]]:
-    """Run a stack for each Python, and protect all but the plain one. Some are made at once: each waits much."""
-    contexts = {name: ExitStack() for name in pythons}
+def _stacks(names: Sequence[str], store: Store, inbox: Inbox, *, shares_network: bool) -> Iterator[dict[str, Stack]]:
+    """Run a stack for each name, and protect all but the plain one. Some are made at once: each waits much."""
+    contexts = {name: ExitStack() for name in names}
 
     def make(name: str) -> Stack:
         folder = contexts[name].enter_context(support.folder()) / f"idle{os.getpid()}{name}"
-        haop = pythons[name], "-P", "-m", "haop"
-        side = contexts[name].enter_context(stack.running(folder, haop, shares_network=shares_network))
+        side = contexts[name].enter_context(stack.running(folder, shares_network=shares_network))
         if name != "plain":
             protect(side, store, inbox)
         print(f"{side.name} runs", flush=True)
@@ -91,7 +79,7 @@ def _stacks(
 
     try:
         with ThreadPoolExecutor(_AT_ONCE) as pool:
-            sides = dict(zip(pythons, pool.map(make, pythons), strict=True))
+            sides = dict(zip(names, pool.map(make, names), strict=True))
         yield sides
     finally:
         with ThreadPoolExecutor(_AT_ONCE) as pool:

@@ -1,9 +1,9 @@
-"""The requests and the processor time of an hour in which a stack's files do not change, beside the last release.
+"""The requests and the processor time of an hour in which a stack's files do not change.
 
-Both sides have a stack with 10 files and one with 100,000, with snapshots in an S3 mock. The hour includes the hourly
-snapshot, and the temporary containers. A further stack of this checkout gets a new file each minute.
+One stack has 10 files and one 100,000, with snapshots in an S3 mock. The hour includes the hourly snapshot, and the
+temporary containers. A third stack gets a new file each minute.
 
-Needs root, git's history, and Docker on this machine's kernel.
+Needs root, and Docker on this machine's kernel.
 """
 
 import argparse
@@ -11,7 +11,6 @@ import json
 import logging
 import os
 import subprocess
-import sys
 import threading
 import time
 from collections import Counter
@@ -23,11 +22,11 @@ from benchmarks import stack
 from benchmarks.figures import record
 from benchmarks.idle import settle
 from benchmarks.stack import Stack
+from benchmarks.timing import HAOP
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
-from tests.releases import versions
 
 _HOUR, _FEW, _MANY = 3600, 10, 100_000
 _SERVICES = ("guard", "backup", "offsite")
@@ -44,15 +43,8 @@ def main() -> None:
         os.environ.update(
             OFFSITE_ENDPOINT=store.url, OFFSITE_KEY_ID=KEY_ID, OFFSITE_KEY=KEY, OFFSITE_REGION="us-east-1"
         )
-        release = everything.enter_context(versions.released(versions.LAST)).python
-        kinds = {
-            "release_few": (release, _FEW),
-            "checkout_few": (sys.executable, _FEW),
-            "release_many": (release, _MANY),
-            "checkout_many": (sys.executable, _MANY),
-            "busy": (sys.executable, _FEW),
-        }
-        sides = {name: everything.enter_context(_protected(name, *kind)) for name, kind in kinds.items()}
+        sizes = {"few": _FEW, "many": _MANY, "busy": _FEW}
+        sides = {name: everything.enter_context(_protected(name, files)) for name, files in sizes.items()}
         settle([*sides.values()], 1)
         cells = _measure(sides, store, seconds)
     print(json.dumps(cells, indent=1))
@@ -62,18 +54,17 @@ def main() -> None:
 
 
 @contextmanager
-def _protected(name: str, python: str, files: int) -> Iterator[Stack]:
+def _protected(name: str, files: int) -> Iterator[Stack]:
     """Yield a stack whose snapshots have so many files. Its images never change, and its drill is monthly."""
-    haop, folder_name = (python, "-P", "-m", "haop"), f"idle{os.getpid()}{name.replace('_', '')}"
-    with support.folder() as parent, stack.running(parent / folder_name, haop) as side:
+    with support.folder() as parent, stack.running(parent / f"idle{os.getpid()}{name}") as side:
         for number in range(files):
             (path := side.folder / "uploads" / str(number // 1000) / str(number)).parent.mkdir(
                 exist_ok=True, parents=True
             )
             path.write_text(f"upload {number}")
-        images = ("--exclude=image of db", "--exclude=image of app") if python == sys.executable else ()
+        images = ("--exclude=image of db", "--exclude=image of app")
         options = (f"--backup={parent / 'backups'}", f"--offsite=s3://{BUCKET}/{side.name}", "--backup-files", *images)
-        side.run(*haop, "protect", "db", "--yes", *options)
+        side.run(HAOP, "protect", "db", "--yes", *options)
         print(f"{side.name} runs", flush=True)
         yield side
 

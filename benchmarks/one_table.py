@@ -1,23 +1,21 @@
-"""The time and the disk space of the restore of a small table from a large database, beside the last release.
+"""The time and the disk space of the restore of a small table from a large database.
 
-Both versions restore from the same backup of one protected stack. Needs git's history, and Docker on this machine.
+The database is that of a protected stack. Needs Docker on this machine.
 """
 
 import argparse
 import os
 import shutil
 import subprocess
-import sys
 import time
-from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks import stack
 from benchmarks.figures import record
 from benchmarks.size import FILL, ROWS
 from benchmarks.stack import Stack
+from benchmarks.timing import HAOP
 from tests import support
-from tests.releases import versions
 
 _GIGABYTES = 10
 _SMALL = """CREATE TABLE small AS SELECT n AS id, md5(n::text) AS note FROM generate_series(1, 120000) AS n;
@@ -30,17 +28,14 @@ def main() -> None:
     parser.add_argument("--gigabytes", type=int, default=_GIGABYTES)
     gigabytes = parser.parse_args().gigabytes
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # An installed haop has its bytecode.
-    with versions.released(versions.LAST) as release, support.folder() as parent:
-        sides = {"release": (release.python, "-P", "-m", "haop"), "checkout": (sys.executable, "-P", "-m", "haop")}
-        with stack.running(parent / f"table{os.getpid()}", sides["checkout"]) as shop:
-            _fill(shop, gigabytes)
-            shop.run(*sides["release"], "protect", "db", "--yes", f"--backup={parent / 'backups'}")
-            _sql(shop, "UPDATE small SET note = 'x' WHERE id % 7 = 0; UPDATE orders_0 SET note = '' WHERE id % 999 = 0")
-            cells = {name: _restore(shop, haop) for name, haop in sides.items()}
-    cells["ratio"] = {row: cell / cells["release"][row] for row, cell in cells["checkout"].items()}
+    with support.folder() as parent, stack.running(parent / f"table{os.getpid()}") as shop:
+        _fill(shop, gigabytes)
+        shop.run(HAOP, "protect", "db", "--yes", f"--backup={parent / 'backups'}")
+        _sql(shop, "UPDATE small SET note = 'x' WHERE id % 7 = 0; UPDATE orders_0 SET note = '' WHERE id % 999 = 0")
+        cells = _restore(shop)
     print(cells)
-    for column, figures in cells.items() if gigabytes == _GIGABYTES else ():
-        record("one_table", column, figures)
+    if gigabytes == _GIGABYTES:
+        record("one_table", "measured", cells)
 
 
 def _fill(shop: Stack, gigabytes: int) -> None:
@@ -50,7 +45,7 @@ def _fill(shop: Stack, gigabytes: int) -> None:
     _sql(shop, "VACUUM (FREEZE, ANALYZE)")
 
 
-def _restore(shop: Stack, haop: Sequence[str]) -> dict[str, float]:
+def _restore(shop: Stack) -> dict[str, float]:
     """Drop the table, and return the seconds and the megabytes of its restore."""
     expected, moment = _sql(shop, _CHECKSUM), _sql(shop, "SELECT clock_timestamp()")
     _sql(shop, "DROP TABLE small")
@@ -58,7 +53,7 @@ def _restore(shop: Stack, haop: Sequence[str]) -> dict[str, float]:
     free = least = shutil.disk_usage(shop.folder).free
     begun = time.perf_counter()
     with subprocess.Popen(
-        (*haop, "restore", "table", "small", "--to-time", moment, "--yes"), cwd=shop.folder
+        (HAOP, "restore", "table", "small", "--to-time", moment, "--yes"), cwd=shop.folder
     ) as command:
         while command.poll() is None:
             least = min(least, shutil.disk_usage(shop.folder).free)

@@ -1,9 +1,9 @@
-"""The space of the backups after 120 simulated days on PostgreSQL 16, and a week's uploads, beside the last release.
+"""The space of the backups after 120 simulated days on PostgreSQL 16, and a week's uploads.
 
-Each version makes a new project of local processes with `--backup`. libfaketime sets the clock of the servers back, and
-that of the schedule, which this benchmark starts once for each night. At the end it restores three moments.
+It makes a new project of local processes with `--backup`. libfaketime sets the clock of the servers back, and that of
+the schedule, which this benchmark starts once for each night. At the end it restores three moments.
 
-Needs root, git's history, rclone, libfaketime, and the PostgreSQL 16 of .ci/more-postgres.
+Needs root, rclone, libfaketime, and the PostgreSQL 16 of .ci/more-postgres.
 """
 
 import argparse
@@ -14,11 +14,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from functools import partial
-from multiprocessing import get_context
 from pathlib import Path
 
 import psutil
@@ -32,6 +29,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.releases import versions
 from tests.releases.versions import Version
 
+_HAOP = Version("this checkout", versions.CHECKOUT, sys.executable)
 _DAYS, _ROWS = 120, 150_000
 _BINDIR = Path(os.environ.get("HAOP_TEST_POSTGRES", "/var/tmp/haop-postgres"), "16", "bin")  # noqa: S108
 _DAY, _NIGHT, _NOON = timedelta(days=1), timedelta(hours=3, seconds=5), timedelta(hours=12)
@@ -52,7 +50,6 @@ _DIGEST = "SELECT count(*), sum(hashtextextended(orders::text, 0)) FROM orders"
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--sides", nargs="+", choices=["release", "checkout"], default=["release", "checkout"])
     parser.add_argument("--days", type=int, default=_DAYS, help="figures are recorded only for the default")
     parser.add_argument(
         "--libfaketime", type=Path, default=next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
@@ -60,34 +57,20 @@ def main() -> None:
     options = parser.parse_args()
     if not (options.libfaketime and _BINDIR.is_dir()):
         raise SystemExit("install the package libfaketime, and run .ci/more-postgres")
-    # Only bytes are measured, so the sides may disturb each other. A forked process would choose the same ports.
-    with ProcessPoolExecutor(mp_context=get_context("spawn")) as pool:
-        run = partial(run_side, library=options.libfaketime, days=options.days)
-        found = dict(zip(options.sides, pool.map(run, options.sides), strict=True))
-    if found.keys() == {"release", "checkout"}:
-        found["ratio"] = {row: found["checkout"][row] / found["release"][row] for row in found["release"]}
-        print("ratio", found["ratio"])
-        for column, cells in found.items() if options.days == _DAYS else ():
-            record("retention", column, cells)
-
-
-def run_side(column: str, library: Path, days: int) -> dict[str, float]:
     logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
-    with versions.released(versions.LAST) as release, Store("127.0.0.1").running() as store:
-        version = release if column == "release" else Version("this checkout", versions.CHECKOUT, sys.executable)
-        with _shop(version, library, days) as shop:
-            found = measure(shop, store, column, days)
-            print(column, found, flush=True)
-            if column == "checkout":
-                verify_restores(shop)
-    return found
+    with Store("127.0.0.1").running() as store, _shop(options.libfaketime, options.days) as shop:
+        cells = measure(shop, store, options.days)
+        print(cells, flush=True)
+        verify_restores(shop)
+    if options.days == _DAYS:
+        record("retention", "measured", cells)
 
 
 class Shop:
     """A project whose servers and schedule follow a simulated clock."""
 
-    def __init__(self, version: Version, folder: Path, library: Path, days: int) -> None:
-        self.version, self.folder = version, folder
+    def __init__(self, folder: Path, library: Path, days: int) -> None:
+        self.folder = folder
         self.project, self.repository = folder / "shop", folder / "backups"
         self.first_day = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0) - (days + 1) * _DAY
         self.ledger: dict[datetime, object] = {}  # the digest of the rows from each moment on
@@ -110,13 +93,13 @@ class Shop:
         (bindir / "postgres").write_text(f'#!/bin/sh\n{variables} exec {_BINDIR}/postgres "$@"\n')
         (bindir / "postgres").chmod(0o755)
         options = ("--runtime=local", "--postgres=16", f"--pg-bindir={bindir}", f"--backup={self.repository}")
-        self.version.run(self.folder, "init", "shop", *options, f"--first-port={support.free_ports(2)}")
+        _HAOP.run(self.folder, "init", "shop", *options, f"--first-port={support.free_ports(2)}")
         environment = {**os.environ, **self._faked, "FAKETIME_DONT_FAKE_MONOTONIC": "0"}  # else Python cannot sleep
         subprocess.run((sys.executable, "-c", _CERTIFY, self.project), env=environment, check=True)
         self.configure("backup", {"times": [], "test_every": "0s"})  # the running service has the real clock
         self.configure("guard", {"enabled": False})
         self.configure("postgres.parameters", _PARAMETERS)
-        self.version.run(self.project, "up", "--yes", code=None)
+        _HAOP.run(self.project, "up", "--yes", code=None)
 
     def configure(self, table: str, values: dict[str, object]) -> None:
         config = self.project / "haop.toml"
@@ -129,7 +112,7 @@ class Shop:
 
     def connect(self, project: Path | None = None) -> psycopg.Connection:
         return psycopg.connect(
-            self.version.run(project or self.project, "dsn", "--show-password").out.strip(), autocommit=True
+            _HAOP.run(project or self.project, "dsn", "--show-password").out.strip(), autocommit=True
         )
 
     def service(self, script: str) -> psutil.Process:
@@ -145,7 +128,7 @@ class Shop:
         return min(roots, key=lambda each: each.info["create_time"] or time.time())
 
     def store_program(self) -> psutil.Process:
-        """Return the process of the offsite service since it is Python."""
+        """Return the process of the offsite service."""
         return next(
             process
             for process in psutil.process_iter(["cmdline"])
@@ -191,17 +174,16 @@ class Shop:
             except FileNotFoundError:  # compressed meanwhile
                 continue
 
-    def add_store(self, store: Store, name: str) -> None:
-        self.configure("offsite", {"store": f"s3://{BUCKET}/{name}", "endpoint": store.url, "region": "us-east-1"})
+    def add_store(self, store: Store) -> None:
+        self.configure("offsite", {"store": f"s3://{BUCKET}/shop", "endpoint": store.url, "region": "us-east-1"})
         versions.append(
             self.project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=benchmark"
         )
-        self.version.run(self.project, "up", "--yes", code=None)
+        _HAOP.run(self.project, "up", "--yes", code=None)
 
     def await_upload(self) -> None:
         """End the offsite service's pauses until the store has all backups and WAL."""
-        since, is_shell = time.time(), "program.json" not in (self.project / "stack/offsite.sh").read_text()
-        service = self.service("offsite.sh") if is_shell else self.store_program()
+        since, service = time.time(), self.store_program()
         newest = max(path.stem for path in self.repository.glob("backups/*.info"))
 
         def is_complete() -> bool:
@@ -213,31 +195,27 @@ class Shop:
                 and stored.read_text().strip() == newest
             ):
                 return True
-            if is_shell:
-                for paused in Path(service.environ()["HAOP_SECRETS"]).with_name("state").glob("paused.*"):
-                    paused.unlink(missing_ok=True)
-            else:
-                service.send_signal(signal.SIGUSR1)
+            service.send_signal(signal.SIGUSR1)
             return False
 
         wait_until(is_complete, deadline=900, pause=1, waiting_for="the upload")
 
 
 @contextmanager
-def _shop(version: Version, library: Path, days: int) -> Iterator[Shop]:
+def _shop(library: Path, days: int) -> Iterator[Shop]:
     with support.folder() as folder:
-        shop = Shop(version, folder, library, days)
+        shop = Shop(folder, library, days)
         try:
             shop.start()
             yield shop
         finally:
             for config in folder.glob("*/haop.toml"):
-                version.run(config.parent, "down", "--volumes", "--yes", code=None)
+                _HAOP.run(config.parent, "down", "--volumes", "--yes", code=None)
 
 
-def measure(shop: Shop, store: Store, name: str, days: int) -> dict[str, float]:
+def measure(shop: Shop, store: Store, days: int) -> dict[str, float]:
     link, requests = shop.connect(), 0
-    shop.version.run(shop.project, "psql", "--superuser", "-c", f"GRANT pg_checkpoint TO {link.info.user}")
+    _HAOP.run(shop.project, "psql", "--superuser", "-c", f"GRANT pg_checkpoint TO {link.info.user}")
     link.execute(_TABLE)
     link.execute(_INSERT, [_ROWS])
     shop.ledger[shop.first_day] = link.execute(_DIGEST).fetchone()
@@ -246,15 +224,15 @@ def measure(shop: Shop, store: Store, name: str, days: int) -> dict[str, float]:
         shop.run_day(link, day)
         if number == days - 7:
             link.close()
-            shop.add_store(store, name)
+            shop.add_store(store)
             shop.await_upload()
             link, requests = shop.connect(), len(store.requests)
         elif number > days - 7:
             shop.await_upload()
     link.close()
-    listed = shop.version.json(shop.project, "backup", "list")
+    listed = _HAOP.json(shop.project, "backup", "list")
     newest = listed["backups"][-1]["stored_bytes"]
-    print(name, "has a database of", listed["backups"][-1]["bytes"] >> 20, "MiB", flush=True)
+    print("the database has", listed["backups"][-1]["bytes"] >> 20, "MiB", flush=True)
     return {
         "backups": len(listed["backups"]),
         "period": (day - datetime.fromisoformat(listed["ranges"][-1]["begin"])) / _DAY + _NIGHT / _DAY,
@@ -266,7 +244,7 @@ def measure(shop: Shop, store: Store, name: str, days: int) -> dict[str, float]:
 
 def verify_restores(shop: Shop) -> None:
     """Restore the oldest moment, a day without a backup and the oldest monthly backup, and compare the rows."""
-    listed = shop.version.json(shop.project, "backup", "list")
+    listed = _HAOP.json(shop.project, "backup", "list")
     oldest = datetime.fromisoformat(listed["ranges"][-1]["begin"]) + timedelta(seconds=1)
     dates = {datetime.fromisoformat(each["at"]).date() for each in listed["backups"]}
     between = max(moment for moment in shop.ledger if moment.date() not in dates and moment < max(shop.ledger))
@@ -279,13 +257,13 @@ def verify_restores(shop: Shop) -> None:
     shop.set_clock(datetime.now(UTC))
     for name, (moment, option) in targets.items():
         copy = shop.folder / name
-        shop.version.run(shop.project, "copy", str(copy), option, "--yes", f"--first-port={support.free_ports(2)}")
+        _HAOP.run(shop.project, "copy", str(copy), option, "--yes", f"--first-port={support.free_ports(2)}")
         with shop.connect(copy) as link:
             found = link.execute(_DIGEST).fetchone()
         if found != (expected := shop.ledger[max(each for each in shop.ledger if each <= moment)]):
             raise SystemExit(f"the restore {option} has {found}, and the database had {expected}")
         print(f"the restore {option} has the right rows: {found}", flush=True)
-        shop.version.run(copy, "down", "--volumes", "--yes")
+        _HAOP.run(copy, "down", "--volumes", "--yes")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Backup, offsite copy and the restore of a lost machine at 1, 5 and 10 GB.
 
-At 5 GB the same run also restores with `pg_restore --jobs=2`, and with the last release. It needs what
-`benchmarks.survival` needs, git's history, and five times the largest size on the disk.
+At 5 GB the same run also restores with `pg_restore --jobs=2`. It needs what `benchmarks.survival` needs, and five
+times the largest size on the disk.
 """
 
 import argparse
@@ -29,7 +29,6 @@ from benchmarks.survival.machine import BACKUPS, Machine, three_machines
 from benchmarks.survival.store import start_store
 from haop.restore.nodes import WRITABLE
 from haop.system.waiting import wait_until
-from tests.releases.versions import LAST, released
 
 _SIZES, _BESIDE_DUMP = (1, 5, 10), 5  # GB
 _TABLES, ROWS = 4, 1_170_000  # together 1 GB, of which the indexes have half
@@ -208,7 +207,7 @@ def _outage(deployment: Plain) -> float:
 
 
 def _measure(gigabytes: int, data: Data, keep: Callable[[Mapping[str, Cell]], None]) -> float:
-    """Measure this checkout, and return its write gap."""
+    """Measure an adopted stack, and return its write gap."""
     with three_machines() as machines:
         stack, first = Grown(machines, gigabytes), machines[0]
         data.provide(first)
@@ -221,18 +220,6 @@ def _measure(gigabytes: int, data: Data, keep: Callable[[Mapping[str, Cell]], No
     return restore[0]
 
 
-def _gap_of_release(gigabytes: int, data: Data) -> float:
-    with released(LAST) as release, three_machines() as machines:
-        stack = Grown(machines, gigabytes)
-        for machine in (stack.first, stack.second):
-            machine.install(release.root)
-        data.provide(stack.first)
-        stack.adopt()
-        stack.back_up()
-        stack.copy_offsite()
-        return _outage(stack)
-
-
 def _gap_of_dump(gigabytes: int, data: Data) -> float:
     with three_machines() as machines:
         data.provide(machines[0])
@@ -242,7 +229,7 @@ def _gap_of_dump(gigabytes: int, data: Data) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gigabytes", nargs="+", type=int, choices=_SIZES, default=_SIZES)
-    parser.add_argument("--trial", action="store_true", help="all three restores with 0.15 GB; records nothing")
+    parser.add_argument("--trial", action="store_true", help="both restores with 0.15 GB; records nothing")
     options, begun = parser.parse_args(), time.monotonic()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the hosts are removed
 
@@ -256,8 +243,8 @@ def main() -> None:
         for gigabytes in (1,) if options.trial else options.gigabytes:
             gap = _measure(gigabytes, data, partial(keep, gigabytes))
             if options.trial or gigabytes == _BESIDE_DUMP:
-                former, dump = _gap_of_release(gigabytes, data), _gap_of_dump(gigabytes, data)
-                keep(gigabytes, {"release": former, "dump": dump, "ratios": (gap / dump, former / dump)})
+                dump = _gap_of_dump(gigabytes, data)
+                keep(gigabytes, {"dump": dump, "ratio": gap / dump})
 
 
 if __name__ == "__main__":

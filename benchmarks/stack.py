@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -10,7 +10,6 @@ from typing import Any
 import psutil
 import psycopg
 
-from benchmarks.haop_side import without_backups
 from benchmarks.timing import HAOP
 from haop.model.config.container import IMAGE_PREFIX
 from haop.system.waiting import wait_until
@@ -42,8 +41,7 @@ class Stack:
     With `shares_network` both are in Docker's default bridge: Docker has addresses for only about 30 networks.
     """
 
-    def __init__(self, folder: Path, haop: Sequence[str], *, shares_network: bool = False) -> None:
-        self.haop = haop
+    def __init__(self, folder: Path, *, shares_network: bool = False) -> None:
         self.folder, self.name = folder, folder.name
         self.cluster = f"{self.name}-ha"
         port = support.free_ports(1)
@@ -59,22 +57,18 @@ class Stack:
         return done.stdout
 
     def adopt(self) -> None:
-        self.run(
-            *self.haop, "adopt", "db", "--yes", *without_backups(self.haop), "--first-port", str(support.free_ports(2))
-        )
+        self.run(HAOP, "adopt", "db", "--yes", "--no-backup", "--first-port", str(support.free_ports(2)))
         self._require_guard()
 
     def protect(self, alerts: str = "", *, config: str = "", env: str = "") -> None:
         """Add backups, alerts (by default to a closed port of this machine), and further lines of the two files."""
-        self.run(
-            *self.haop, "protect", "db", "--yes", "--no-backup-files", f"--backup={self.folder.parent / 'backups'}"
-        )
+        self.run(HAOP, "protect", "db", "--yes", "--no-backup-files", f"--backup={self.folder.parent / 'backups'}")
         alerts = alerts or f"json://127.0.0.1:{support.free_ports(1)}/"
         lines = {"haop.toml": f"[notify]\n{config}", ".env": f"NOTIFY_URLS={alerts}\n{env}"}
         for name, line in lines.items():
             with (self.folder / self.cluster / name).open("a") as file:
                 file.write(f"\n{line}\n")
-        self.run(*self.haop, "up", "--yes")
+        self.run(HAOP, "up", "--yes")
         self._require_guard()
 
     def _require_guard(self) -> None:
@@ -101,8 +95,8 @@ class Stack:
     def remove(self) -> None:
         commands = [("docker", "compose", "down", "--timeout", "1")]
         if (self.folder / self.cluster).exists():
-            commands.append((*self.haop, "-C", self.cluster, "switchover", "db1", "--yes"))  # else haop deletes nothing
-            commands.append((*self.haop, "-C", self.cluster, "down", "--volumes", "--yes"))
+            commands.append((HAOP, "-C", self.cluster, "switchover", "db1", "--yes"))  # else haop deletes nothing
+            commands.append((HAOP, "-C", self.cluster, "down", "--volumes", "--yes"))
         commands.append(("docker", "compose", "--file", "compose.yaml", "down", "--volumes"))
         commands.append(("docker", "volume", "rm", "--force", f"{self.name}_haop-empty"))
         commands.append(("docker", "rmi", f"{IMAGE_PREFIX}{self.cluster}:{MAJOR}"))
@@ -116,8 +110,8 @@ class Stack:
 
 
 @contextmanager
-def running(folder: Path, haop: Sequence[str] = (HAOP,), *, shares_network: bool = False) -> Iterator[Stack]:
-    stack = Stack(folder, haop, shares_network=shares_network)
+def running(folder: Path, *, shares_network: bool = False) -> Iterator[Stack]:
+    stack = Stack(folder, shares_network=shares_network)
     try:
         stack.run("docker", "compose", "up", "--detach")
         wait_until(stack.answers, deadline=600, pause=0.5, waiting_for=f"{stack.name} to answer")

@@ -1,20 +1,18 @@
 """What `haop protect --all` costs a server with ten stacks, and how long their restore takes.
 
-The idle costs stand beside those of 0.6.0 for one stack, on a second host in the same minutes. Needs root, git's
-history, and the images of `.ci/more-postgres`.
+Needs root, and the images of `.ci/more-postgres`.
 """
 
 import argparse
 import json
-import operator
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 
 import psutil
 
-from benchmarks.figures import record
+from benchmarks.figures import Cell, record
 from benchmarks.survival.memory import kibibytes
 from benchmarks.timing import in_turn
 from tests import support
@@ -28,39 +26,37 @@ _NAMES = (*(stack.name for stack in (*stacks.TEN, stacks.LATE)), "proxy")
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
-    with support.folder() as folder, machines(folder, 4) as ((first, second, third, fourth), store):
-        server, peer = Server(first), Server(second)
+    with support.folder() as folder, machines(folder) as ((first, second, third), store):
+        server = Server(first)
         server.install_nine()
         server.install(stacks.LATE)
-        peer.prepare()
-        peer.install(stacks.OF_RELEASE)
-        networks = [*map(_networks, (server, peer))]
-        server.protect_with_release(stacks.OF_RELEASE, store)
+        networks = _networks(server)
         server.succeeds(f"protect --all --backup /srv/backups --offsite {store.url} --yes", **store.variables)
         commands = {"haop list": "list", "haop status": "-C /srv/shop status"}
-        rows = {
-            "list": [*in_turn({name: partial(_seconds, server, line) for name, line in commands.items()}, 5).values()]
-        }
+        listing, status = in_turn(
+            {name: partial(_seconds, server, line) for name, line in commands.items()}, 5
+        ).values()
+        _keep({"list": (listing, status, listing / status)})
         images = server.image_ids()
         first.power_off()
-        take_back, singles = store.restore_point(), _empty(Server(third), server.kept_file, images)
+        take_back, singles = store.restore_point(), _empty(Server(second), server.kept_file, images)
         of_singles = sum(_seconds(singles, f"{RESTORE} --only {name}") for name in _NAMES)
-        third.power_off()
+        second.power_off()
         take_back()
-        server = _empty(Server(fourth), server.kept_file, images)
-        rows["restore"] = [_seconds(server, RESTORE), of_singles]
-        print(rows, flush=True)
-        peer.protect_with_release(stacks.OF_RELEASE, store, "--backup-files")
+        server = _empty(Server(third), server.kept_file, images)
+        of_all = _seconds(server, RESTORE)
+        _keep({"restore": (of_all, of_singles, of_all / of_singles)})
         server.succeeds("drill restore --offsite --all")  # Else the first drills would run in the idle time.
-        with_haop = {**_idle((server, peer), _IDLE_SECONDS), "networks": [*map(_networks, (server, peer))]}
-        for host in server, peer:
-            host.run(f"docker stop $(docker ps --format '{{{{.Names}}}}' | grep -E 'haop-|-ha-' | grep -v ^{_ADOPTED})")
-        without = {**_idle((server, peer), _WITHOUT_SECONDS), "networks": networks}
-    rows |= {row: [*map(operator.sub, with_haop[row], without[row], strict=True)] for row in with_haop}
-    print(with_haop, without, rows)
-    for row, (measured, beside) in rows.items():
-        for column, cell in {"measured": measured, "beside": beside, "ratio": measured / beside}.items():
-            record("whole_machine", column, {row: cell})
+        with_haop = {**_idle(server, _IDLE_SECONDS), "networks": _networks(server)}
+        server.run(f"docker stop $(docker ps --format '{{{{.Names}}}}' | grep -E 'haop-|-ha-' | grep -v ^{_ADOPTED})")
+        without = {**_idle(server, _WITHOUT_SECONDS), "networks": networks}
+    print(with_haop, without)
+    _keep({row: with_haop[row] - without[row] for row in with_haop})
+
+
+def _keep(cells: Mapping[str, Cell]) -> None:
+    print(cells, flush=True)
+    record("whole_machine", "measured", cells)
 
 
 def _empty(server: Server, recovery_file: str, images: set[str]) -> Server:
@@ -75,19 +71,16 @@ def _seconds(server: Server, command: str) -> float:
     return time.perf_counter() - begun
 
 
-def _idle(servers: Sequence[Server], seconds: int) -> dict[str, list[float]]:
-    """Return each host's processor time in an hour, and its least memory."""
+def _idle(server: Server, seconds: int) -> dict[str, float]:
+    """Return the host's processor time in an hour, and its least memory."""
     time.sleep(60)
     print("the idle time begins", flush=True)
-    begun, used, memory = time.monotonic(), [*map(_processor_seconds, servers)], [float("inf")] * len(servers)
+    begun, used, memory = time.monotonic(), _processor_seconds(server), float("inf")
     while time.monotonic() - begun < seconds:
         time.sleep(30)
-        memory = [*map(min, memory, map(_mebibytes, servers), strict=True)]
+        memory = min(memory, _mebibytes(server))
     share = _HOUR / (time.monotonic() - begun)
-    return {
-        "memory": memory,
-        "processor": [(_processor_seconds(server) - then) * share for server, then in zip(servers, used, strict=True)],
-    }
+    return {"memory": memory, "processor": (_processor_seconds(server) - used) * share}
 
 
 def _networks(server: Server) -> float:

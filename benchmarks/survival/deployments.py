@@ -1,7 +1,6 @@
 """The columns: how each deployment is set up, and what its operator types after a mistake or a loss."""
 
 import re
-import shlex
 from collections.abc import Sequence
 
 from benchmarks.side import TABLE
@@ -73,11 +72,6 @@ class WithHaop(Plain):
 
     def restore_table(self) -> None:
         self.first.haop("restore", "table", "public.gaps", "--before", self._commit_of_drop(), "--yes")
-
-    def restore_table_by_file(self) -> None:
-        """As with 0.5.0, whose restore ends with a third command."""
-        printed = self.first.haop("restore", "table", "--sql-only", "public.gaps", "--before", self._commit_of_drop())
-        self.first.haop(*shlex.split(printed.splitlines()[-1])[1:])
 
     def _commit_of_drop(self) -> str:
         commits = re.findall(r"(?m)^ *(\S+) .* dropped public\.gaps", self.first.haop("backup", "changes"))

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache
 from itertools import count
-from pathlib import Path
 from typing import Any
 
 import psutil
@@ -18,9 +17,8 @@ from benchmarks import gaps
 from benchmarks.survival import name_server
 from haop.backup.config import Offsite
 from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
-from haop.guard import config as guard
 from haop.system.waiting import wait_until
-from tests import checkout, support
+from tests import support
 from tests.core.compose.current_engine import REGISTRY
 from tests.core.hosts import lab
 from tests.core.hosts.support import image
@@ -63,15 +61,9 @@ class Machine(Account):
         super().__init__(host, "ops", 1000, "shop")
         self.create()
         self.install()
+        self.run(self.python, "-m", "compileall", "-q", str(self.home / "haop/haop"))  # as an installer does
         self.file(BACKUPS).mkdir()
         self.own(BACKUPS)
-
-    def install(self, source: Path = checkout.ROOT) -> None:
-        super().install(source)
-        self.run(self.python, "-m", "compileall", "-q", str(self.home / "haop/haop"))  # as an installer does
-        if source != checkout.ROOT:  # the host cannot build that release's image, which has only libraries
-            name = self.run(self.python, "-c", "from haop.guard import config; print(config.image()['image'])")
-            self.run("docker", "tag", guard.image()["image"], name)
 
     @property
     def login(self) -> tuple[str, ...]:
