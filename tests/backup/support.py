@@ -188,3 +188,27 @@ def flip_byte(path: Path, at: int) -> None:
         byte = file.read(1)
         file.seek(at)
         file.write(bytes([byte[0] ^ 0xFF]))
+
+
+def recorded_recoveries(monkeypatch):
+    """Return a list that gets the kind of each later recovery."""
+    kinds, run = [], BackupService.run_isolated
+
+    def recording(self, arguments, *more, **options):
+        kinds.append("partial" if "partial" in arguments else "whole")
+        return run(self, arguments, *more, **options)
+
+    monkeypatch.setattr(BackupService, "run_isolated", recording)
+    return kinds
+
+
+def restored_table(haop, cluster, table, *target):
+    """Return the result of `haop restore table`, and the ids in the restored table, which is then dropped."""
+    done = haop("-C", str(cluster.project.root), "restore", "table", table, *target, "--sql-only")
+    if done.code:
+        return done, set()
+    sql = partial(support.sql, cluster, support.primary_of(cluster), database="shop")
+    ((schema,),) = sql("SELECT nspname FROM pg_namespace WHERE nspname ~ '^restored_'")
+    ids = {id_ for (id_,) in sql(f"SELECT id FROM {schema}.{table}")}
+    sql(f"DROP SCHEMA {schema} CASCADE")
+    return done, ids

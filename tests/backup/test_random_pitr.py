@@ -25,7 +25,9 @@ from tests import support
 from tests.backup.support import (
     await_archived,
     flip_byte,
+    recorded_recoveries,
     repository,
+    restored_table,
     switch_wal,
     take_backup,
     time_between_commits,
@@ -43,6 +45,10 @@ STATE = """
     SELECT 'row ' || id FROM public.ledger
     UNION ALL SELECT 'table ' || tablename FROM pg_tables WHERE schemaname = 'public'
     UNION ALL SELECT 'database ' || datname FROM pg_database WHERE datconnlimit <> -2"""
+
+# The ballast is large enough that a restore of the ledger leaves it out.
+TABLES = """CREATE TABLE public.ledger (id int PRIMARY KEY); CREATE TABLE public.ballast (id int PRIMARY KEY);
+    INSERT INTO ballast SELECT generate_series(1, 20000); ALTER TABLE ledger OWNER TO shop"""
 
 
 @dataclass(frozen=True)
@@ -68,9 +74,9 @@ class History:
 
     def write(self):
         self.count += 1
-        self.sql(
-            f"CREATE TABLE IF NOT EXISTS public.ledger (id int PRIMARY KEY); INSERT INTO ledger VALUES ({self.count})"
-        )
+        self.sql(f"INSERT INTO ledger VALUES ({self.count}); UPDATE ballast SET id = -id WHERE id % 999 = 0")
+        if self.count % 4 == 0:
+            self.sql("VACUUM FULL ledger")
         self.states.append(self.state())
 
     def record_moment(self):
@@ -100,6 +106,16 @@ class History:
             self.assert_refusal_has_cause(wanted, f"{refusal.message} {refusal.hint}")
             if "--accept-loss" in refusal.hint:
                 assert recovered(accept_loss=True) in wanted.before
+
+    def check_table(self, wanted, recoveries):
+        recoveries.clear()
+        done, ids = restored_table(self.haop, self.cluster, "ledger", "--to-time", wanted.time.isoformat())
+        print(f"  exit code {done.code} after {recoveries}")
+        if done.code == 2:
+            self.assert_refusal_has_cause(wanted, done.err)
+            return
+        assert {f"row {id_}" for id_ in ids} == {line for line in wanted.state if line.startswith("row ")}, done
+        assert "partial" in recoveries
 
     def ddl(self):
         statement = self.rng.choice(["TABLE t_{} ()", "DATABASE d_{}"]).format(self.count)
@@ -206,7 +222,7 @@ class History:
         *(pytest.param(seed, 9, marks=pytest.mark.soak) for seed in range(40)),
     ],
 )
-def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop):
+def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, folder, haop, monkeypatch):
     print(f"SEED={seed}")
     rng = random.Random(seed)
     events = rng.choices(EVENTS, k=length)
@@ -218,6 +234,7 @@ def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, 
         made = support.make_project(folder / "shop", postgres=require(18 if seed % 2 else 15))
         cluster = with_repository(made, folder / "backups", 'times = []\nkeep = "1s"\naccept_same_disk = true')
         history = History(stack.enter_context(support.running(cluster)), haop, rng)
+        history.sql(TABLES)
         history.write()
         for event in ("full", *events):
             print(event)
@@ -228,3 +245,7 @@ def test_pitr_restores_state_at_target_or_reports_what_is_missing(seed, length, 
         for wanted in history.moments:
             print(f"moment {history.moments.index(wanted)}")
             history.check(wanted)
+        recoveries = recorded_recoveries(monkeypatch)
+        for wanted in (rng.choice(history.moments[:-1]), history.moments[-1]):
+            print(f"the ledger at moment {history.moments.index(wanted)}")
+            history.check_table(wanted, recoveries)

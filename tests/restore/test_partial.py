@@ -6,12 +6,11 @@ import pytest
 
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.backup.service import BackupService
 from haop.restore.rows import dump
 from haop.restore.tables import unneeded
 from haop.system.progress import NO_PROGRESS
 from tests import support
-from tests.backup.support import archived, take_backup
+from tests.backup.support import archived, recorded_recoveries, take_backup
 from tests.core.postgres.damage import change_files
 from tests.restore.rows.support import Database
 
@@ -52,15 +51,7 @@ def shop(request):
 
 @pytest.fixture
 def recoveries(monkeypatch):
-    """The kind of each recovery."""
-    kinds, run = [], BackupService.run_isolated
-
-    def recording(self, arguments, *more, **options):
-        kinds.append("partial" if "partial" in arguments else "whole")
-        return run(self, arguments, *more, **options)
-
-    monkeypatch.setattr(BackupService, "run_isolated", recording)
-    return kinds
+    return recorded_recoveries(monkeypatch)
 
 
 def restored(shop, haop, table, database="shop"):

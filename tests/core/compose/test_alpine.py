@@ -1,12 +1,22 @@
 """Alpine images have musl, BusyBox, another user ID and no apt: they work on Compose, but not with Patroni."""
 
+from functools import partial
+
 import pytest
 
 from haop.backup.choice import Target
 from haop.system.waiting import wait_until
 from tests import support
 from tests.addons.pooler.support import answers, pooler_dsn, pooler_table
-from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
+from tests.backup.support import (
+    await_archived,
+    recorded_recoveries,
+    restored_rows,
+    restored_table,
+    take_backup,
+    with_repository,
+    write,
+)
 from tests.core.compose import stacks
 from tests.core.compose.init_scripts import SCRIPTS, await_health, with_scripts
 
@@ -72,6 +82,20 @@ def test_backups_are_taken_verified_and_restored(shop, haop):
     assert restored_rows(shop, Target()) == {*range(1, 13)}
     haop("-C", str(shop.project.root), "restore", "cluster", "--to-name", "good", "--yes")
     assert support.sql(shop, support.standby_of(shop), "SELECT max(id) FROM ledger", database="shop") == [(10,)]
+
+
+def test_table_is_restored_also_by_a_tar_that_cannot_leave_files_out(shop, haop, monkeypatch):
+    """This image has Debian's build of BusyBox, which lacks `tar -X`."""
+    sql = partial(support.sql, shop, support.primary_of(shop), database="shop")
+    for table in ("wanted", "ballast"):
+        sql(f"CREATE TABLE public.{table} AS SELECT generate_series(1, 20000) AS id")
+    take_backup(shop)
+    sql("DELETE FROM ballast; DELETE FROM wanted WHERE id > 9")
+    succeeds(haop, shop, "restore-point", "few")
+    recoveries = recorded_recoveries(monkeypatch)
+    done, ids = restored_table(haop, shop, "wanted", "--to-name", "few")
+    assert (ids, recoveries) == ({*range(1, 10)}, ["partial", "whole"]), done.err
+    assert "damaged" not in done.err + succeeds(haop, shop, "backup", "list")
 
 
 def test_move_is_refused_first_and_names_an_upgrade(shop, haop, folder):
