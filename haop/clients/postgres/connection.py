@@ -35,6 +35,7 @@ ADMIN_SHUTDOWN, DISK_FULL = "57P01", "53100"
 REJECTED = "the server rejects the password in .env"
 # The prefix of psycopg and libpq before the server's message.
 _PREFIX = re.compile(r"^connection failed: (connection to server at .*? failed: )?")
+_HINT = re.compile(r"(?m)^HINT: +(.*)")
 _UNKNOWN_SETTING = re.compile(r'FATAL: +unrecognized configuration parameter "(\w+)"')
 
 T = TypeVar("T")
@@ -73,7 +74,10 @@ def statement_failure(error: psycopg.Error) -> Unanswered:
     why, code = error_summary(error), error.sqlstate
     if code is None:
         return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why, had_session=True)
-    return Unanswered(classify_sqlstate(code), why, code, had_session=True)
+    failure = Unanswered(classify_sqlstate(code), why, code, had_session=True)
+    if failure.kind is NoAnswer.BROKEN:  # The server works, so its status would show nothing.
+        failure.hint = "remove that cause, then repeat the command"
+    return failure
 
 
 def classify_sqlstate(code: str | None) -> NoAnswer:
@@ -84,13 +88,15 @@ def classify_sqlstate(code: str | None) -> NoAnswer:
 
 
 def error_summary(error: psycopg.Error, code: str | None = None) -> str:
-    r"""Return the driver's error in one line for an operator. Only for display: do not parse it.
+    r"""Return the driver's error and PostgreSQL's hint in one line for an operator. Only for display: do not parse it.
 
     >>> error_summary(psycopg.OperationalError("connection failed: connection refused\n\tIs the server running?"))
     'connection refused'
     >>> error = psycopg.OperationalError("connection failed: FATAL:  lo siento, ya tenemos demasiados clientes")
     >>> error_summary(error, FULL)
     'all connections are in use'
+    >>> error_summary(psycopg.OperationalError("connection failed: FATAL:  database is invalid\nHINT:  Drop it."))
+    'FATAL:  database is invalid (PostgreSQL advises: Drop it.)'
     """
     text, code = str(error).strip(), code or error.sqlstate
     known = {
@@ -107,12 +113,15 @@ def error_summary(error: psycopg.Error, code: str | None = None) -> str:
     if code == FULL:
         return "all connections are in use"
     for part, meaning in known.items():
-        if part in text.replace("_timeout", ""):  # the name of a setting
+        if part in _HINT.sub("", text).replace("_timeout", ""):  # the name of a setting
             return meaning
     first = _PREFIX.sub("", (text.splitlines() or [type(error).__name__])[0].strip())
     # The message of a short write does not mention the full disk.
-    disk_full = code == DISK_FULL and "No space left" not in first
-    return f"No space left on device: {first}" if disk_full else first
+    if code == DISK_FULL and "No space left" not in first:
+        first = f"No space left on device: {first}"
+    # A failed login has no fields, only libpq's text.
+    hint = error.diag.message_hint or next(iter(_HINT.findall(text)), None)
+    return f"{first} (PostgreSQL advises: {' '.join(hint.split())})" if hint else first
 
 
 # Files that cannot exist: libpq would use those in ~/.postgresql, which may belong to any other server.

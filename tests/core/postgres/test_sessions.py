@@ -96,3 +96,10 @@ def test_statement_without_an_answer_names_the_limit_of_its_session(shared: Clus
     ):
         session.execute("SELECT pg_sleep(5)")
     assert failure.value.kind is NoAnswer.SILENT
+
+
+def test_error_of_a_statement_has_the_hint_of_postgres_and_blames_no_server(shared: Cluster) -> None:
+    with pytest.raises(connection.Unanswered) as failure, shared.connected("db1") as session:
+        session.execute("DO $$ BEGIN RAISE 'no room' USING HINT = 'Raise the timeout.'; END $$")
+    assert failure.value.message == "no room (PostgreSQL advises: Raise the timeout.)"
+    assert failure.value.hint == "remove that cause, then repeat the command"
