@@ -8,7 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from haop.application import yaml_nodes
-from haop.application.yaml_nodes import Node, TooManyValues, YamlError
+from haop.application.yaml_nodes import Node, PastLimit, YamlError
 from haop.core.project import env_file
 from haop.errors import Refused
 from haop.model import saved_text
@@ -22,7 +22,7 @@ def of(file: Path) -> tuple[tuple[str, str], ...]:
     try:
         with suppress(OSError, UnicodeError):  # Compose reports a file that it cannot read.
             return _of_text(reading.read_as_saved(file))
-    except (reading.LimitError, TooManyValues) as error:
+    except (reading.LimitError, PastLimit) as error:
         raise Refused(f"haop cannot read {file}: {error}", hint="see whether that is the right file") from None
     return ()
 
@@ -54,7 +54,7 @@ def require_within_limits(files: Iterable[str], env_files: Sequence[str]) -> Non
 def _of_text(text: str) -> tuple[tuple[str, str], ...]:
     try:
         documents = yaml_nodes.parse(text).children
-    except TooManyValues:
+    except PastLimit:
         raise
     except YamlError:  # Compose has the better message.
         return ()

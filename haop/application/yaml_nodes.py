@@ -18,8 +18,8 @@ class YamlError(Exception):
     """A text is not YAML, or cannot be edited. The message never quotes a value, which may be a secret."""
 
 
-class TooManyValues(YamlError):
-    """Aliases of aliases can make a few lines stand for billions of values."""
+class PastLimit(YamlError):
+    """The text is nested too deeply, or has too many values: aliases of aliases can stand for billions."""
 
 
 @dataclass(slots=True, eq=False)
@@ -98,7 +98,7 @@ def parse(text: str) -> Node:
 def _count(node: Node, values: int) -> None:
     node.size += values
     if node.size > MOST_VALUES:
-        raise TooManyValues(f"it has over {MOST_VALUES:,} values, with its aliases written out")
+        raise PastLimit(f"it has over {MOST_VALUES:,} values, with its aliases written out")
 
 
 def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: int) -> Node:
@@ -106,7 +106,7 @@ def _node(event: Any, events: Iterator[Any], anchors: dict[str, Node], depth: in
     import yaml  # noqa: PLC0415 - see parse
 
     if depth > _DEEPEST:
-        raise YamlError("it is nested too deeply")
+        raise PastLimit(f"it is nested more than {_DEEPEST} deep")
     span = event.start_mark.index, event.end_mark.index
     if isinstance(event, yaml.AliasEvent):
         return Node("alias", *span, value=str(event.anchor), target=anchors.get(str(event.anchor)))

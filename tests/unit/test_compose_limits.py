@@ -26,11 +26,12 @@ DOCUMENTS = f"x-0: &a [{'x, ' * 100}]\n" + f"---\nx-1: [{'*a, ' * 100}]\n" * 20
     ("text", "cause"),
     [
         (LISTS, "50,000 values"),
+        ("x-a: " + "[" * 200 + "]" * 200, "nested more than 100 deep"),
         (MERGES, "50,000 values"),
         (DOCUMENTS, "50,000 values"),
         ("#" * 2**20, "larger than 1 MiB"),
     ],
-    ids=["lists", "merges", "documents", "size"],
+    ids=["lists", "depth", "merges", "documents", "size"],
 )
 def test_file_past_a_limit_is_refused_with_its_name_and_its_cause(tmp_path, monkeypatch, read, top, *, text, cause):
     monkeypatch.setenv("PATH", "")  # Compose cannot run.
