@@ -127,6 +127,8 @@ class ObservingEngine(Nodes):
             status = self.observe()
             return not status.primary or status.sender(ARCHIVE) is not None
 
+        if not is_settled():  # The service may lack the server's address, which the guard sends only twice a minute.
+            self._server.examine(again=True)
         with suppress(DeadlineExceeded):
             return wait_until(is_settled, deadline=seconds, pause=0.3, waiting_for="the archive")
         return False

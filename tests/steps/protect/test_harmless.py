@@ -82,6 +82,17 @@ def test_backup_service_forgets_the_address_of_a_removed_network(shop):
         shop.up()
 
 
+def test_status_gives_the_backup_service_a_missed_address_and_blames_no_role(shop):
+    shop.await_archive()
+    shop.docker("stop", shop.guard)
+    try:
+        shop.docker("exec", "-upostgres", shop.backup, "sh", "/etc/haop/backup.sh", "server")
+        shop.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_replication")
+        assert "backup-disconnected" not in shop.problems(3)
+    finally:
+        shop.docker("start", shop.guard)
+
+
 def test_receiver_is_no_synchronous_standby(shop):
     shop.await_archive()
     shop.sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
