@@ -25,6 +25,9 @@ LAST_OFFSITE_DRILL = Record(
     deleted=Deleted.WITH_DATA,
     secret=True,  # its digest would let a reader test guesses of the store's password
 )
+SCHEDULED_DRILL_LOCK = Entry(
+    "scheduled-drill.lock", about="The scheduled offsite drill holds it, so that the status shows it.", kind=Kind.LOCK
+)
 RESTORING_NODE = Record(
     "restoring",
     str,

@@ -13,6 +13,7 @@ from haop.backup.records import LAST_OFFSITE_DRILL
 from haop.backup.store import recovery_file
 from haop.backup.store.access import STORE, StoreAccess
 from haop.backup.store.client import StoreClient
+from haop.backup.store.last_drill import showing_scheduled_drill
 from haop.clients.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.machine import children, discovery, findings, home, index, members, restore_stack
@@ -138,7 +139,8 @@ def _run_scheduled(name: str) -> None:
     with queue.turn() as is_free:
         if is_free:
             FRUITLESS_DOWNLOADS.update(stack.records, lambda old: Downloads(old.count + 1 if old else 1, time.time()))
-            report = of_stack(stack, NO_PROGRESS, is_scheduled=True)
+            with showing_scheduled_drill(stack.records):
+                report = of_stack(stack, NO_PROGRESS, is_scheduled=True)
             sys.stdout.writelines(f"the offsite drill of {name}: {problem}\n" for problem in report.problems)
 
 

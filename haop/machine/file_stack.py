@@ -142,8 +142,10 @@ class FileStack:
         obstacles = [*verdict.obstacles_of_files(problems, datetime.fromtimestamp(at, UTC) if at else None)]
         obstacles += [(failed.message, str(failed.hint)) for failed in self._failed_drill()]
         if obstacles:
-            return OffsiteVerdict(answer=OffsiteAnswer.NO, why=obstacles[0][0], next_step=obstacles[0][1])
-        return verdict.of_drill(LAST_OFFSITE_DRILL.read(self.records), self.store_digest)
+            found = OffsiteVerdict(answer=OffsiteAnswer.NO, why=obstacles[0][0], next_step=obstacles[0][1])
+        else:
+            found = verdict.of_drill(LAST_OFFSITE_DRILL.read(self.records), self.store_digest)
+        return last_drill.with_running_drill(found, self.records)
 
     def _not_applied(self) -> Iterator[Finding]:
         try:

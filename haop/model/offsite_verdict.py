@@ -22,3 +22,4 @@ class OffsiteVerdict:
     why: str | None = None  # why not; or why the last drill is no proof
     next_step: str | None = None  # unless it is proved
     lag_seconds: float | None = None  # behind production's newest commit; None: unknown
+    is_drill_running: bool = False  # A scheduled one, on this machine.

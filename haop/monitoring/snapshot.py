@@ -33,6 +33,7 @@ from haop.model.catalogue import inhibition
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, commits_wait, health
+from haop.model.restore_limits import UNKNOWN_LIMIT, RestoreLimits
 from haop.model.server import Server
 from haop.model.service import DiskFacts, Endpoint, ServiceState, State
 from haop.model.settings import ARCHIVE
@@ -212,7 +213,8 @@ class Snapshot:
         found = health(self.status, findings, follows=self.spec.follows)
         files_at = self.slow.assessment.files_backed_up_at if self.slow else None
         offsite = self.slow.assessment.offsite if self.slow else None
-        return Assessment(self.status, findings, found, sidecars, self.contact, files_at, offsite=offsite)
+        restorable = self.slow.assessment.restorable if self.slow else RestoreLimits(UNKNOWN_LIMIT, None)
+        return Assessment(self.status, findings, found, sidecars, self.contact, files_at, restorable, offsite)
 
     @property
     def is_complete(self) -> bool:

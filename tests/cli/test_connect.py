@@ -224,7 +224,7 @@ def test_quiet_prints_only_results_and_verbose_each_action(haop: Haop, shop: Clu
     assert re.search("ok verify.* [0-9.]+ s", verbose.err)
     assert plain.err == ""
     assert quiet.err == ""
-    assert "shop is healthy" in quiet.out
+    assert "shop is running" in quiet.out
     port = shop.project.spec.node("db1").port
     assert re.search(rf"^[\d:.]+ connected to 127.0.0.1:{port} as postgres  [\d.]+ s$", verbose.err, re.MULTILINE)
     assert re.search(r"^[\d:.]+ \S+/postgres --version  [\d.]+ s, code 0$", verbose.err, re.MULTILINE)

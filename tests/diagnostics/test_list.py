@@ -18,7 +18,7 @@ from tests.diagnostics.machine import DATABASE, IMAGE, Root, await_server, froze
 from tests.journeys.account import Account
 from tests.releases.versions import LAST, released
 
-# haop list examines all projects at once, which fills both cores, and gives each of them only ten seconds.
+# haop list examines all projects at once, which fills both cores.
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(1200)]
 
 ANNAS, SHOP, WIKI, LOCAL = "/srv/anna/blog/blog-ha", "/srv/shop/shop-ha", "/srv/wiki/wiki-ha", "/srv/local"

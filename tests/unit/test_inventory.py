@@ -3,7 +3,10 @@
 import os
 import shutil
 import signal
+import time
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -13,9 +16,12 @@ from haop.core.project import known_folders, rendering
 from haop.diagnostics.inventory import projects, workers
 from haop.diagnostics.inventory.discovery import Trace
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
+from haop.machine.findings import stopped_for_move
 from haop.model.health import Health
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
+from haop.model.restore_limits import UNKNOWN_LIMIT, Reach, RestoreLimit, RestoreLimits
 from tests import support, terminal
-from tests.unit.samples.inventory import INVENTORY, NOW, WIDEST
+from tests.unit.samples.inventory import INVENTORY, MACHINE, NOW, WIDEST
 from tests.unit.samples.protected import CONTAINER
 
 
@@ -72,3 +78,49 @@ def test_folder_that_an_undo_has_kept_is_no_protected_project(tmp_path):
 
     assert next(projects.examine(Trace(name="shop", folder=tmp_path))) is None
     assert next(projects.examine(Trace(name="shop", folder=tmp_path, has_applied_volume=True))).step is Step.PROTECTED
+
+
+def rows_of(listed, capsys):
+    show(inventory.result(listed)._replace(exit_code=0))
+    return [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+
+
+@pytest.mark.parametrize(
+    ("step", "restorable", "cells"),
+    [
+        (Step.CLUSTER, WIDEST.restorable, "healthy 59 min ago"),
+        (Step.CLUSTER, None, "no backup none"),
+        (Step.PROTECTED, RestoreLimits(RestoreLimit(Reach.NOTHING), None), "no backup none"),
+        (Step.HOSTS, RestoreLimits(UNKNOWN_LIMIT, None), "running unknown"),
+        (Step.FOLLOWER, None, "following –"),
+    ],
+)
+def test_project_is_healthy_only_if_a_backup_can_restore_it(step, restorable, cells, capsys):
+    project = replace(WIDEST, folder="/srv/shop", step=step, health=Health.HEALTHY, restorable=restorable, findings=())
+    listed = replace(INVENTORY, projects=[project])
+    assert any(row.startswith(f"/srv/shop {step} {cells} ") for row in rows_of(listed, capsys))
+    result = inventory.result(listed)
+    assert (result.exit_code, result.document["projects"][0]["health"]) == (0, "healthy")
+
+
+def test_store_of_a_machine_that_is_stopped_for_a_move_is_not_denied(capsys):
+    verdict = OffsiteVerdict(answer=OffsiteAnswer.NO, why="backup is stopped")
+    project = replace(WIDEST, folder="/srv/shop", is_stopped=True, offsite=verdict)
+    listed = replace(INVENTORY, projects=[project])
+    assert "/srv/shop protected stopped 59 min ago no yes" in rows_of(listed, capsys)
+    moved = replace(listed, machine=replace(MACHINE, findings=[stopped_for_move()]))
+    assert "/srv/shop protected stopped 59 min ago 59 min ago yes" in rows_of(moved, capsys)
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")  # other tests have left threads
+def test_slow_worker_is_awaited_while_it_gets_on_but_not_for_ever(monkeypatch):
+    def asks(questions):
+        for _ in range(questions):
+            time.sleep(0.1)
+            Path(__file__).read_bytes()
+        yield WIDEST
+
+    monkeypatch.setattr(workers, "LONGEST_SECONDS", 4)
+    slow, endless = tasks = [workers.Task(partial(asks, count), None, ProjectSummary) for count in (15, 1000)]
+    workers.run(tasks, lambda _: None, seconds=1)
+    assert (slow.result, endless.result) == (WIDEST, None)

@@ -21,6 +21,7 @@ from haop.backup.repository import Backup, Lineage
 from haop.backup.service import OffsiteStore, concise_errors
 from haop.backup.store import changes, evidence, recovery_file, verdict
 from haop.backup.store.access import PASSWORD
+from haop.backup.store.last_drill import with_running_drill
 from haop.backup.store.setup import StorePlan, drill_edit
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration, render
@@ -110,7 +111,7 @@ def offsite_verdict(
     answer = (cluster.backup_answers or {}).get(Archive.name)
     has_secrets = PASSWORD in cluster.secrets.values  # A monitoring container lacks those of the store.
     gathered = evidence.gather(cluster.project, answer, status, findings, files_at, has_secrets=has_secrets)
-    return verdict.judge(gathered, SYSTEM_CLOCK.now())
+    return with_running_drill(verdict.judge(gathered, SYSTEM_CLOCK.now()), cluster.project.records)
 
 
 def configure(cluster: Cluster, planned: StorePlan) -> Cluster:

@@ -27,7 +27,7 @@ def list_projects(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """List this machine's projects, and the databases without backups.
 
     It works in any folder, and changes nothing. It shows your own projects, and for root those of all users. All
-    are asked at once; one that does not answer within 10 seconds has the health "unknown". Below them stand the
+    are asked at once; one that is silent for 15 seconds has the health "unknown". Below them stand the
     PostgreSQL containers that haop does not protect, each with the command that protects it, or the reason why none
     does. After haop protect --all, it says whether the one recovery file brings the machine back.
 
@@ -35,13 +35,14 @@ def list_projects(ctx: typer.Context, as_json: JsonOption = False) -> None:
     Columns:
       Folder           the project folder; a long one is shown by its end
       Step             protected, adopted, cluster (new, on Compose), local, follower, hosts, or files (only snapshots)
-      Health           as in haop status; or stopped, or unknown
+      Health           healthy only if a backup can restore it; else no backup, running (the backups are unknown),
+                       following, degraded, no primary, two primaries, stopped or unknown
       Restorable here  the age of the latest state that the backups can restore; none, gap or unknown
       From store       the same for the offsite store
       Needs up         yes if the last haop up there was that of another version of haop
 
     \b
-    Exit codes: 0 every project is healthy, 3 one is not.
+    Exit codes: 0 no project has a problem, 3 one has. Backups that you have turned off are no problem.
 
     \b
     Examples:

@@ -52,6 +52,7 @@ class OffsiteSetup:
     tested: StorePlan | None = None
     result: StoreResult | None = None
     failed_edits: tuple[Finding, ...] | None = None  # of the store, in the command's last `haop up`; None: not known
+    snapshot_problem: Degraded | None = None  # It does not end the command, whose other work is done.
 
     @property
     def plan(self) -> StorePlan | None:
@@ -150,7 +151,9 @@ class OffsiteSetup:
 
     def finish(self, root: Path, result: Result, *, as_json: bool = False, is_running: bool = True) -> None:
         """Test the new addresses, hand over a new recovery file, and show the command's result."""
-        if not (self.dry_run or self.alerts.send_test(root, is_running=is_running)):
+        if problem := self.snapshot_problem:
+            Terminal().warn(problem.message, problem.hint)
+        if not (self.dry_run or self.alerts.send_test(root, is_running=is_running)) or problem:
             result = result._replace(exit_code=result.exit_code or Degraded.exit_code)
         if self.result and self.has_new_recovery_file and self.asks:
             hand_over(self.result.recovery_file)
@@ -162,7 +165,7 @@ class OffsiteSetup:
             if self.result:
                 self._await_backup(root)
             if self.result or self.files.is_turned_on:
-                self.files.take_first_snapshot(root)
+                self._take_first_snapshot(root)
         except HaopError:
             # The store stays on, and a repeated command would not know that the file is new.
             if self.result and self.has_new_recovery_file:
@@ -170,6 +173,12 @@ class OffsiteSetup:
                 if self.asks:
                     hand_over(self.result.recovery_file)
             raise
+
+    def _take_first_snapshot(self, root: Path) -> None:
+        try:
+            self.files.take_first_snapshot(root)
+        except Degraded as problem:
+            self.snapshot_problem = problem
 
     def _await_backup(self, root: Path) -> None:
         assert self.result

@@ -45,6 +45,8 @@ def status(
 ) -> None:
     """Show the cluster, its nodes and their problems. Also: haop ps.
 
+    The first line is the verdict. It says "healthy" only if there is no problem, and a backup can restore the database.
+
     \b
     Columns:
       Endpoint  address for clients
@@ -56,7 +58,7 @@ def status(
       Slot      the node's replication slot on the primary, and the WAL that it retains
 
     \b
-    Exit codes: 0 healthy, 3 degraded, 4 no primary or two primaries.
+    Exit codes: 0 no problem, 3 degraded, 4 no primary or two primaries.
 
     \b
     Examples:

@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -12,7 +12,14 @@ from rich.text import Text
 
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
-from haop.cli.output.status import finding_text, findings_document, restorable_document, verdict_document, verdict_text
+from haop.cli.output.status import (
+    finding_text,
+    findings_document,
+    headline,
+    restorable_document,
+    verdict_document,
+    verdict_text,
+)
 from haop.diagnostics.inventory.containers import UnprotectedContainer
 from haop.diagnostics.inventory.problem import Problem
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
@@ -27,11 +34,10 @@ from haop.model.text import elapsed, one_line
 _HEADINGS = ("Step", "Health", "Restorable here", "From store", "Needs up")  # after the folder
 _UNKNOWN, _CUT = "unknown", "..."
 _MIN_FOLDER_WIDTH = 16
-_HEALTH_STYLES = {Health.HEALTHY: "green", Health.DEGRADED: "yellow"}
 
 
 def result(inventory: Inventory) -> Result:
-    """Return the list, with the exit code 3 unless every project is healthy."""
+    """Return the list, with the exit code 3 if a project has a problem, or does not answer."""
     document = {
         "schema": "haop.list/1",
         "at": inventory.at.isoformat(timespec="milliseconds"),
@@ -84,13 +90,15 @@ def _project_document(project: ProjectSummary) -> dict[str, Any]:
 
 
 def _parts(inventory: Inventory) -> Iterator[Part]:
+    if stopped := inventory.machine and inventory.machine.stopped_for_move:  # That explains all else.
+        # A store's verdict is "no" only because the move has stopped the backups.
+        yield _Projects([replace(project, offsite=None) for project in inventory.projects], inventory.at)
+        yield styled(finding_text(stopped))
+        return
     if inventory.projects:
         yield _Projects(inventory.projects, inventory.at)
     else:
         yield "you have no project of haop on this machine"
-    if stopped := inventory.machine and inventory.machine.stopped_for_move:  # That explains all else.
-        yield styled(finding_text(stopped))
-        return
     for project in inventory.projects:
         yield from (styled(_remark(project.name, each)) for each in _problems(project))
         if project.offsite and not (inventory.machine and project.offsite.answer is not OffsiteAnswer.NO):
@@ -121,7 +129,7 @@ class _Projects:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         rows = [_cells(each, self.now) for each in self.projects]
         widths = (
-            max(*map(len, heading.split()), *(len(row[index]) for row in rows))
+            max([*map(len, heading.split()), *(len(row[index]) for row in rows)])
             for index, heading in enumerate(_HEADINGS)
         )
         room = max(options.max_width - sum(width + 2 for width in widths) - 3, _MIN_FOLDER_WIDTH)  # with the padding
@@ -144,7 +152,6 @@ def _end_of(path: str, width: int) -> str:
 
 
 def _cells(project: ProjectSummary, now: datetime) -> tuple[Text, ...]:
-    health = "stopped" if project.is_stopped else project.health or _UNKNOWN
     if limits := project.restorable:
         here, offsite = _age(limits.here, now), _age(limits.offsite, now)
         if project.offsite and project.offsite.answer is OffsiteAnswer.NO:  # a line below the table has the reason
@@ -155,11 +162,18 @@ def _cells(project: ProjectSummary, now: datetime) -> tuple[Text, ...]:
         here = offsite = Text("none" if project.health else _UNKNOWN)
     return (
         Text(project.step or _UNKNOWN),
-        Text(health, _HEALTH_STYLES.get(project.health, "red") if project.health else "red"),
+        _health(project),
         here,
         offsite,
         {True: Text("yes", "yellow"), False: Text("no"), None: Text("–")}[project.needs_up],
     )
+
+
+def _health(project: ProjectSummary) -> Text:
+    if not project.health:
+        return Text(_UNKNOWN, "red")
+    verdict = headline(project.health, project.restorable, follows=project.step is Step.FOLLOWER)
+    return Text("stopped" if project.is_stopped else verdict.word, verdict.colour)
 
 
 def _age(limit: RestoreLimit | None, now: datetime) -> Text:

@@ -4,16 +4,15 @@ import shlex
 from collections.abc import Iterator, Sequence
 from itertools import dropwhile
 
-from haop.backup.identifiers import parse_table_name
+from haop.backup.identifiers import format_table_name, parse_table_name, quoted
 from haop.backup.recovery import Recovery
 from haop.cli.output import Part, styled
 from haop.cli.output.changes import rows_of_columns, table_options
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
-from haop.model.text import counted, plural
+from haop.model.text import counted, one_line, plural
 from haop.restore.sql_file import folder_option, psql_command
 from haop.restore.tables.manifest import Item
-from haop.restore.tables.move_back_file import identifier
 from haop.restore.tables.originals import Original
 from haop.restore.tables.restore import RestoredTables
 from haop.restore.tables.selection import TableSelection
@@ -33,7 +32,7 @@ def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery
 
 def copies(restored: RestoredTables) -> list[str]:
     """Return a line for the copy of each table."""
-    return [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
+    return [f"{format_table_name((table.schema, table.name))} has {count} rows" for table, count in restored.tables]
 
 
 def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> list[str]:
@@ -44,13 +43,16 @@ def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTable
     lines += _contents(restored)
     if len({table.owner for table, _ in restored.tables if table.asked}) > 1 and not selection.role:
         lines.append("  to keep their owners, triggers and grants, restore each owner's tables separately")
-    return [*lines, *_remains(restored)]
+    return [*map(one_line, (*lines, *_remains(restored)))]
 
 
 def gaps(restored: RestoredTables) -> list[str]:
     """Return a warning for each requested table that lacks rows."""
     lacking = (table for table, _ in restored.tables if table.asked and table.gaps)
-    return [f"{table.schema}.{table.name} lacks the rows of {_abbreviate(table.gaps)}" for table in lacking]
+    return [
+        f"{format_table_name((table.schema, table.name))} lacks the rows of {_abbreviate(table.gaps)}"
+        for table in lacking
+    ]
 
 
 def moved(restored: RestoredTables) -> list[str]:
@@ -88,7 +90,7 @@ def not_moving(restored: RestoredTables) -> Iterator[str]:
     """Yield why some requested objects do not move back."""
     for each in restored.moves.staying:
         if each.renamed_to:
-            yield f"{each.former_name} was renamed to {each.renamed_to}, so its copy does not move back."
+            yield f"{each.former_name} was renamed to {one_line(each.renamed_to)}, so its copy does not move back."
             yield "If it has lost rows or columns as well, bring them back under the new name with haop restore rows."
         elif each.kind != "TABLE":
             yield f"{each.former_name} does not move back with the copy of its table; if it is gone, create it again."
@@ -137,9 +139,15 @@ def _renaming_back(table: Item) -> Iterator[str]:
         return
     schema, name = parse_table_name(table.renamed_to)
     if name != table.name:
-        yield f"ALTER TABLE {table.renamed_to} RENAME TO {identifier(table.name)};"
+        present = table.renamed_to if table.renamed_to.isprintable() else f"{_identifier(schema)}.{_identifier(name)}"
+        yield f"ALTER TABLE {present} RENAME TO {_identifier(table.name)};"
     if schema != table.home:
-        yield f"ALTER TABLE {identifier(schema)}.{identifier(table.name)} SET SCHEMA {identifier(table.home)};"
+        yield f"ALTER TABLE {_identifier(schema)}.{_identifier(table.name)} SET SCHEMA {_identifier(table.home)};"
+
+
+def _identifier(name: str) -> str:
+    """Return a name for SQL on one line. It is always quoted, because it may be a keyword."""
+    return quoted(name, keywords={name})
 
 
 def _beside_originals(
@@ -188,7 +196,7 @@ def _contents(restored: RestoredTables) -> list[str]:
     others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
     words = {"ROUTINE": "function"}
     lists = {
-        "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.home}.{each.name}" for each in others],
+        "also restored": [f"{words.get(each.kind, each.kind.lower())} {each.former_name}" for each in others],
         "with inheritance children (copy each table's rows separately, with FROM ONLY)": [
             each.former_name for each in manifest.objects if each.has_children
         ],
@@ -222,4 +230,4 @@ def _former_names(items: Sequence[Item], limit: int = _NAMES_SHOWN) -> str:
 
 
 def _abbreviate(names: Sequence[str], limit: int = _NAMES_SHOWN) -> str:
-    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")
+    return one_line(", ".join(names[:limit])) + (f" and {len(names) - limit} more" if len(names) > limit else "")

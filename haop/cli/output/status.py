@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -28,7 +28,6 @@ from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
-HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}
 _ANSWER_STYLES = {OffsiteAnswer.PROVED: "green", OffsiteAnswer.NOT_YET_PROVED: "yellow", OffsiteAnswer.NO: "red"}
 NODE_COLOURS = (
     "cyan",
@@ -46,10 +45,34 @@ _NOTHING_YET = "no backup of this machine yet"  # a store may have those of a lo
 _CONTACT_SECONDS = 6  # the machines exchange reports every 2 s
 
 
-def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
-    """Return the cluster line, the table of nodes, the sidecars, the findings with the worst first.
+class Headline(NamedTuple):
+    """The verdict on a project: as a cell of `haop list`, and as the rest of a sentence that begins with its name."""
 
-    The status of a protected container begins with what can be restored.
+    word: str
+    predicate: str
+    colour: str
+
+
+def headline(health: Health, restorable: RestoreLimits | None, *, follows: bool) -> Headline:
+    """Return the verdict. A project without problems is "healthy" only if a backup is known to restore it."""
+    if health is Health.DEGRADED:
+        return Headline(health, f"is {health}", "yellow")
+    if health is not Health.HEALTHY:
+        return Headline(health, f"has {health}", "red")
+    if follows:  # Its source takes the backups.
+        return Headline("following", "is following", "green")
+    limits = [*filter(None, (restorable.here, restorable.offsite))] if restorable else []
+    if any(limit.until for limit in limits):
+        return Headline(health, f"is {health}", "green")
+    if all(limit.reach is Reach.NOTHING for limit in limits):
+        return Headline("no backup", "is running, but nothing can be restored", "yellow")
+    return Headline("running", "is running, but what can be restored is unknown", "yellow")
+
+
+def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
+    """Return the verdict, the table of nodes, the sidecars, and the findings with the worst first.
+
+    A protected container has what can be restored in place of the table.
     """
     findings = sorted(_shown(spec, assessment), key=lambda finding: list(Severity).index(finding.severity))
     lines = _cluster_lines(spec, assessment) if spec.managed_nodes else _protection_lines(spec, assessment)
@@ -120,12 +143,10 @@ def verdict_document(verdict: OffsiteVerdict | None) -> dict[str, Any] | None:
 
 
 def verdict_text(verdict: OffsiteVerdict) -> Text:
-    """Return the answer with its date, its reason, or else the step that would prove it."""
-    rest = (
-        f" on {verdict.proved_at.astimezone():%Y-%m-%d}"
-        if verdict.proved_at
-        else f"; {verdict.why or verdict.next_step}"
-    )
+    """Return the answer with its date or its reason, and with the drill that is running or would prove it."""
+    rest = f" on {verdict.proved_at.astimezone():%Y-%m-%d}" if verdict.proved_at else ""
+    step = "a scheduled drill is running" if verdict.is_drill_running else None if verdict.why else verdict.next_step
+    rest += "".join(f"; {clause}" for clause in (verdict.why, step) if clause)
     return Text.assemble("restores from the store: ", (verdict.answer, _ANSWER_STYLES[verdict.answer]), one_line(rest))
 
 
@@ -147,6 +168,7 @@ def _cluster_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Render
 
 
 def _protection_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
+    yield _cluster_line(spec, assessment)
     yield Text("can be restored:", "bold")
     restorable, now = assessment.restorable or RestoreLimits(UNKNOWN_LIMIT, None), assessment.status.at
     rows = {
@@ -158,7 +180,6 @@ def _protection_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Tex
     }
     yield from (Text.assemble(f"  {place:15} ", text) for place, text in rows.items())
     yield from _offsite_lines(assessment.offsite)
-    yield _cluster_line(spec, assessment)
     yield _container_line(spec, assessment)
     services = assessment.sidecars
     if working := [name for name, service in services.items() if _works(service) and not _port(spec, name)]:
@@ -248,10 +269,10 @@ def _moment(at: float | None) -> str | None:
 
 
 def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
-    observed, health = assessment.status, assessment.health
-    verb = " is " if health in HEALTH_STYLES else " has "
-    word = "no usable server" if spec.container and health not in HEALTH_STYLES else str(health)
-    line = Text.assemble((spec.name, "bold"), verb, (word, HEALTH_STYLES.get(health, "bold red")))
+    observed, verdict = assessment.status, headline(assessment.health, assessment.restorable, follows=spec.follows)
+    is_unusable = spec.container and assessment.health not in {Health.HEALTHY, Health.DEGRADED}
+    verb, _, words = ("has no usable server" if is_unusable else verdict.predicate).partition(" ")
+    line = Text.assemble((spec.name, "bold"), f" {verb} ", (words, f"bold {verdict.colour}"))
     line.append(f" · PostgreSQL {_version(assessment, spec)}")
     if spec.container:
         return line.append(f" · protects {spec.container}")

@@ -52,7 +52,7 @@ def survey(start: Path, remark: Callable[[str], None]) -> Inventory:
 
     def on_delay(tasks: Iterable[Task[Any]]) -> None:
         names = ", ".join(dict.fromkeys(one_line(each.result.name) for each in tasks if each.result))
-        remark(f"waiting for {names}, at most {workers.TIMEOUT_SECONDS:g} s")
+        remark(f"waiting for {names}")
 
     machine, whole = discovery.discover(start), MACHINE.read_if_intact(HOME)
     if whole:

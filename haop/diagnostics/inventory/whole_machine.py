@@ -107,9 +107,10 @@ def judged(machine: Machine, examined: MachineSummary, projects: Sequence[Projec
     of_files = {project.name: project.offsite for project in examined.stacks}
     of_projects = {project.name: project.offsite for project in projects if project.step is not Step.FILES}
     verdicts = {m.name: of_projects.get(m.cluster) if m.cluster else of_files.get(m.name) for m in machine.active}
+    is_drill_running = any(verdict.is_drill_running for verdict in verdicts.values() if verdict)
     return replace(
         examined,
         skipped=[project.removeprefix("/") for project in machine.skipped],
-        offsite=findings.verdict(machine, [*examined.findings], verdicts),
+        offsite=replace(findings.verdict(machine, [*examined.findings], verdicts), is_drill_running=is_drill_running),
         recovery_file=str(RECOVERY_FILE.path(HOME)) if machine.store else None,
     )

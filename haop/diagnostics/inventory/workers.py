@@ -5,8 +5,10 @@ results arrive as JSON, because unpickling would let a process of another user r
 """
 
 import json
+import mmap
 import multiprocessing
 import signal
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -16,7 +18,10 @@ from typing import Any
 
 import msgspec
 
-TIMEOUT_SECONDS = 10.0  # `haop status` takes longer only while it waits for something that does not answer
+TIMEOUT_SECONDS = 15.0  # for one answer; a slow machine may need much longer for all of them
+LONGEST_SECONDS = 120.0
+# Audit events of Python. A task raises one with each new question, and none while it waits for an answer.
+_STEPS = frozenset(("import", "open", "socket.connect", "http.client.send", "subprocess.Popen"))
 _SILENCE_SECONDS = 2.0
 _AT_ONCE = 16  # more would share the processors so thinly that healthy projects miss the deadline
 
@@ -33,7 +38,9 @@ class Task[T]:
 def run(
     tasks: Sequence[Task[Any]], on_delay: Callable[[list[Task[Any]]], None], seconds: float = TIMEOUT_SECONDS
 ) -> None:
-    """Run the tasks, and update the result of each until it ends or has taken so many seconds.
+    """Run the tasks, and update the result of each until it ends, or has not got on for so many seconds.
+
+    A task that gets on ends after `LONGEST_SECONDS`.
 
     `on_delay` is called at most once, with the running tasks, when none of them has sent anything for a while.
     """
@@ -63,10 +70,16 @@ class _Worker:
         context = multiprocessing.get_context("fork")
         self.task = task
         self.results, sender = context.Pipe(duplex=False)
-        self._process = context.Process(target=_work, args=(task, sender))
+        self._seconds, self._begun = seconds, time.monotonic()
+        self._last_step = memoryview(mmap.mmap(-1, 8)).cast("d")  # The fork shares this memory.
+        self._last_step[0] = self._begun
+        self._process = context.Process(target=_work, args=(task, sender, self._last_step))
         with sender:
             self._process.start()
-        self.deadline = time.monotonic() + seconds
+
+    @property
+    def deadline(self) -> float:
+        return min(self._begun + LONGEST_SECONDS, self._last_step[0] + self._seconds)
 
     def receive(self) -> bool:
         """Take the next result, and return whether more may follow."""
@@ -83,7 +96,12 @@ class _Worker:
         self.results.close()
 
 
-def _work(task: Task[Any], sender: Connection) -> None:
+def _work(task: Task[Any], sender: Connection, last_step: memoryview[float]) -> None:
+    def note_step(event: str, _arguments: object) -> None:
+        if event in _STEPS:
+            last_step[0] = time.monotonic()
+
+    sys.addaudithook(note_step)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # the command itself reports an interruption
         signal.signal(number, signal.SIG_DFL)
     with sender:

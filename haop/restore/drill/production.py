@@ -142,11 +142,13 @@ def yielding(project: Project, scratch: Scratch, primary: Primary | None, *, is_
                 scratch.halt(work)
         if primary and (silences or not looks % _LOOKS_FOR_A_SESSION):
             try:
-                silences = 0 if primary.is_unchanged() else _SILENT_SESSIONS
-            except Unanswered:
+                if not primary.is_unchanged():
+                    scratch.halt(f"{primary.node} was restarted, or is no longer the primary")
+                silences = 0
+            except Unanswered as error:
                 silences += 1
-            if silences >= _SILENT_SESSIONS:
-                scratch.halt(f"{primary.node} has failed, was restarted, or is no longer the primary")
+                if silences >= _SILENT_SESSIONS:
+                    scratch.halt(f"{primary.node} is slow or has failed: {error.message}")
 
     look()
     scratch.check()

@@ -15,7 +15,7 @@ from haop.backup.files.task import Task
 from haop.backup.repository import Lineage
 from haop.backup.store import recovery_file
 from haop.backup.store.access import STORE, StoreAccess
-from haop.backup.store.last_drill import LastDrill
+from haop.backup.store.last_drill import LastDrill, showing_scheduled_drill
 from haop.backup.store_hint import store_hint
 from haop.clients.docker.containers import Containers
 from haop.clients.postgres.connection import Unanswered
@@ -135,7 +135,9 @@ def _scratch(
             raise Refused("haop has not examined the application's mounts", hint=Hint("haop up", "up"))
     with ExitStack() as stack:
         lock = locks.locked(project.records.parent, OPERATOR_LOCK.path(project), {"actor": actor()})
-        if not (is_scheduled or stack.enter_context(lock)):
+        if is_scheduled:
+            stack.enter_context(showing_scheduled_drill(project.records))
+        elif not stack.enter_context(lock):
             raise Refused("another drill or verification reads the offsite store", hint="wait until it ends")
         name = f"{project.spec.name}-{'scheduled' if is_scheduled else 'offsite'}-drill"
         if not (docker := docker_of(cluster)):
@@ -247,7 +249,9 @@ class _Steps:
             return candidates[-1], ""
         self.report.commit_delay_seconds = self.report.waited_seconds
         if len(candidates) > 1:
-            self.report.lacks += (f"certainty which lineage is production's: name it with --line {lineage.name}",)
+            self.report.lacks += (
+                f"certainty which backup history is production's: name it with --line {lineage.name}",
+            )
         return lineage, token
 
     def _read(self, reader: SandboxStore, lineage: Lineage) -> StoredProject:

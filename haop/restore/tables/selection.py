@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from haop.backup.identifiers import parse_schema_name, parse_table_name, require_name
 from haop.errors import Refused
+from haop.model.text import one_line
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,7 +18,7 @@ class TableSelection:
     role: str | None = None  # loads and owns them; None: the owner in haop.toml, or else their former owner
 
     def __str__(self) -> str:
-        return ", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)])
+        return one_line(", ".join([*map(".".join, self.tables), *(f"schema {name}" for name in self.schemas)]))
 
 
 def parse_selection(

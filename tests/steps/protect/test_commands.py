@@ -53,7 +53,7 @@ def test_status_names_the_container(stack):
     assert stack.haop("status", "--json")["container"] == {"project": stack.name, "service": "db", "name": None}
 
 
-def test_status_begins_with_what_can_be_restored(stack):
+def test_status_begins_with_its_verdict_and_what_can_be_restored(stack):
     before = datetime.fromisoformat(stack.sql("SELECT now()"))
     stack.write()
 
@@ -62,7 +62,7 @@ def test_status_begins_with_what_can_be_restored(stack):
 
     wait_until(covers_the_write, deadline=90, pause=1, waiting_for="the archive")
     assert re.match(
-        r"can be restored:\n  here +up to .* ago\n  from the store +nothing: .*\n  files +nothing: .*\n.* is healthy",
+        r"\S+ is healthy .*\ncan be restored:\n  here +up to .* ago\n  from the store +nothing: .*\n  files +nothing: ",
         text := stack.haop("status"),
     )
     assert "images:" not in text
