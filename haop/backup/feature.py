@@ -468,6 +468,7 @@ def _second_writers(found: Health, now: datetime) -> Iterator[Finding]:
             code="offsite-second-writer",
             severity=Severity.WARNING,
             node="offsite",
-            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, as lineage {lineage}",
+            message=f"another cluster has written to the offsite store {elapsed(at, now)} ago, "
+            f"as the backup history {lineage}",
             hint="remove [offsite] from the one that is not production; see both: haop backup list --offsite",
         )

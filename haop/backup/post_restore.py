@@ -66,7 +66,7 @@ def begin_offsite_lineage(cluster: Cluster) -> None:
     A restore then regards the earlier lineage as ended.
     """
     # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
-    with tolerated("the offsite copy has no new lineage"), started(cluster, Archive.name):
+    with tolerated("the offsite copy has no new backup history"), started(cluster, Archive.name):
         BackupService.of(cluster).run("restored")
 
 

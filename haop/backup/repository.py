@@ -561,7 +561,7 @@ class Lineage:
             written = f"; last written at {local_time(until)}" if until else ""
             return f"{self.name}: PostgreSQL {postgres or '?'}, provisional backups of other data{written}"
         how = f"PostgreSQL {postgres}, begun" if postgres and not self.repository.restores else "restored from backups"
-        how = "split off from another writer's lineage" if self.split else how
+        how = "split off from another writer's backup history" if self.split else how
         origin = f"{how} at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
         origin += ", as a rehearsal that was not confirmed as production" if self.rehearsal else ""
         if self.commit:

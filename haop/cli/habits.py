@@ -27,7 +27,8 @@ DRILL = "to rehearse the failure of a node: haop drill list"
 _OF_HAOP = {
     "start create unpause": _START,
     "stop": _STOP,
-    "kill pause": f"{_STOP}; {DRILL}; to pause automatic failover: haop guard pause",
+    "kill": DRILL,
+    "pause": "to pause automatic failover: haop guard pause",
     "rm": "to stop the cluster: haop down; to delete its data as well: haop down --volumes",
     "exec run attach shell sh bash": _EXEC,
     "cp": "to run a file: haop psql < FILE; to copy a table, use \\copy in: haop psql",
@@ -40,7 +41,7 @@ _OF_HAOP = {
     "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
     "changes": "to list drops, truncations, and large deletes and updates: haop backup changes",
     "reload": "to apply haop.toml and .env: haop up",
-    "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
+    "compose docker": "omit that word, as in: haop up",
     "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,
     "--ansi --no-ansi --no-color": _COLOUR,
     "--progress": "for less output: haop -q up",

@@ -143,7 +143,7 @@ def enter_project(ctx: typer.Context) -> Path:
     if stack := open_file_stack(ctx):
         raise Refused(
             f"{stack.member.name} has only snapshots, so haop {_command(ctx)} does not work for it",
-            hint=Hint("these do: haop status, haop backup, haop restore file, haop restore deployment", "restore"),
+            hint=Hint("to get its files back: haop restore file PATH", "restore"),
         )
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())

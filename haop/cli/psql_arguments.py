@@ -63,7 +63,7 @@ def _add(found: PsqlArguments, name: str, value: str) -> None:
     if name in {"-h", "--host", "-p", "--port"}:
         raise Refused(
             f"{name} is not needed: haop knows the address of each node",
-            hint="the primary: haop psql; a standby: haop psql --standby; any node: haop psql NODE",
+            hint="omit it; for another node than the primary: haop psql NODE",
         )
     if name in _OWN_OPTIONS:
         found.own.append(f"{_OWN_OPTIONS[name]}={value}")

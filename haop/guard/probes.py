@@ -131,7 +131,7 @@ class Probes:
                 self._publish(SecondRouteFailed(name, asked_at))
         except (HaopError, OSError) as error:
             problem = describe_error(error)
-        if problem and self._problems.report(f"route to {name}", problem):
+        if problem and self._problems.report(f"second path to {name}", problem):
             _LOG.warning("%s does not answer, and is not replaced: %s", name, problem)
         self._until.wait(_PROBE_SECONDS)
 

@@ -55,11 +55,7 @@ def _other_data_hint(other_version: int | None, left: LeftVolume | None) -> str:
             f"if not, create the container with its former image{f' and {left.volume}' if left else ''}"
         )
     if left:
-        return Hint(
-            f"{_left_volume_hint(left)}; or restore them: haop restore cluster --latest; to go on with the new data "
-            "instead: haop protect --accept-data",
-            "restore",
-        )
+        return f"{_left_volume_hint(left)}; to go on with the new data instead: haop protect --accept-data"
     return Hint(
         "to get the backed-up data back: haop restore cluster --latest; to go on with the new data: "
         "haop protect --accept-data",

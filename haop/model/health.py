@@ -151,7 +151,7 @@ def missing_files(services: Mapping[str, ServiceState]) -> tuple[str, str] | Non
     return (
         f"{' and '.join(names)} cannot be restarted: their files in {folder}/.haop are gone",
         Hint(
-            "move the project's folder back, or restore its .env and .haop; or, with an outage: haop down, haop up",
+            "put the project's folder back, with its .env and .haop; or, with an outage: haop down, haop up",
             "up",
         ),
     )

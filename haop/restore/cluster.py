@@ -76,8 +76,7 @@ def plan(cluster: Cluster, request: ClusterRequest, checks: Preflight, operator:
     cluster.runtime.check_image()
     if not (primary := _node_with_data(cluster, cluster.engine.observe())):
         hint = Hint(
-            "haop up, or haop failover; if all data are lost: haop down --volumes, then haop restore cluster",
-            "failover",
+            "start it: haop up; if all data are lost: haop down --volumes, then haop restore cluster",
             "restore",
             "up",
         )

@@ -48,11 +48,14 @@ def ask(lineages: Sequence[Lineage], operator: Operator) -> Lineage:
     by_name = {lineage.name: lineage for lineage in lineages}
     if operator.assumes_yes or not operator.can_answer:
         raise Refused(
-            "which lineage is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
+            "which backup history is to be restored?",
+            hint=f"repeat the command with --line {' or --line '.join(by_name)}",
         )
-    typed = operator.prompt("Restore which lineage")
+    typed = operator.prompt("Restore which backup history")
     if typed not in by_name:
-        raise Refused(f"there is no lineage {typed!r}; nothing was changed", hint=f"lineages: {', '.join(by_name)}")
+        raise Refused(
+            f"there is no backup history {typed!r}; nothing was changed", hint=f"backup histories: {', '.join(by_name)}"
+        )
     return by_name[typed]
 
 
@@ -65,7 +68,8 @@ def later_provisional(found: Sequence[Lineage], chosen: Lineage, *, is_in_store:
             continue
         if not end or (content.last_segment[1] or end) >= end:
             how = f"add --line {lineage.name}" if is_in_store else copy_command(lineage, offsite=False)
-            yield f"the container has had other data since, which are in the lineage {lineage}. To restore those: {how}"
+            where = f"which are in the backup history {lineage}"
+            yield f"the container has had other data since, {where}. To restore those: {how}"
 
 
 def name_of_timeline(timeline: int) -> str:
@@ -84,5 +88,5 @@ def _named(found: Sequence[Lineage], name: str) -> Lineage:
     if number.isdecimal() and int(number) in {1, *original.repository.histories}:
         return replace(original, repository=up_to_timeline(original.repository, int(number)))
     if not (lineage := next((each for each in found if each.name == name), None)):
-        raise Refused(f"there is no lineage '{name}'", hint=". ".join(map(str, found)))
+        raise Refused(f"there is no backup history '{name}'", hint=". ".join(map(str, found)))
     return lineage

@@ -71,16 +71,17 @@ class Origin:
                 )
             if others := [str(each) for each in found if each.name != lineage.name]:
                 error.hint = Hint(
-                    f"{error.hint}. Or choose another lineage with --line: {'. '.join(others)}", includes=[error.hint]
+                    f"{error.hint}. Or choose another backup history with --line: {'. '.join(others)}",
+                    includes=[error.hint],
                 )
             raise
         if source.lineage is None:
             recovery.warnings.extend(lineages.later_provisional(found, lineage, is_in_store=self._store is not None))
         if lineage.repository.ended and source.lineage is None:
-            recovery.warnings.append(f"this is the lineage {lineage}; what was written after that is not in it")
+            recovery.warnings.append(f"this is the backup history {lineage}; what was written after that is not in it")
         elif lineage.restored_at and source.lineage is None and len(repository.active_lineages(found)) == 1:
             recovery.warnings.append(
-                f"this is the lineage {lineage}. For an earlier one see: haop backup list --offsite"
+                f"this is the backup history {lineage}. For an earlier one see: haop backup list --offsite"
             )
         return recovery
 
@@ -114,7 +115,7 @@ class Origin:
         )
         if lineage.damaged:
             hint = "if the bucket keeps versions, name a time before the damage: --store-as-of TIME"
-            raise Refused(f"objects of the lineage {lineage.name} were overwritten or damaged", hint=hint)
+            raise Refused(f"objects of the backup history {lineage.name} were overwritten or damaged", hint=hint)
         if self._service.read_only and lineage.name in found[0].repository.former:
             self._service = self._service.previous_version(lineage.name)
         elif not self._store and lineage.name != repository.ORIGINAL_LINEAGE:
@@ -125,12 +126,12 @@ class Origin:
             if lineage.repository.ended or lineage.repository.provisional:
                 hint = f"{previous_version.copy_command(lineage, offsite=False)}; or {hint}"
             raise Refused(
-                f"the lineage {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint
+                f"the backup history {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint
             )
         return lineage
 
     def _with_last_commits(self, found: Sequence[Lineage]) -> Sequence[Lineage]:
-        with self._operator.step("read the last commit of each lineage"):
+        with self._operator.step("read the last commit of each backup history"):
             return [replace(each, commit=self._last_commit_of(each)) for each in found]
 
     def _last_commit_of(self, lineage: Lineage) -> datetime | None:
@@ -186,7 +187,7 @@ def preview(found: Sequence[Lineage], source: Source, operator: Operator, *, is_
     route = choice.find_route(lineage.repository, source.target, SYSTEM_CLOCK.now())
     if len(candidates) > 1:
         source = replace(source, lineage=source.lineage or lineage.name)
-    of_lineage = f" of the lineage {lineage.name}" if len(found) > 1 else ""
+    of_lineage = f" of the backup history {lineage.name}" if len(found) > 1 else ""
     return source, f"{route.title}, from backup {route.backups[0].id}{of_lineage}"
 
 

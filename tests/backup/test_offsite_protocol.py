@@ -205,7 +205,7 @@ def test_a_clone_leaves_the_line_and_does_not_end_it(machine, store):
     shutil.copy(first.home / "offsite.line", clone.home)
     clone.start()
     first.put(f"wal/{segment(2)}.partial", wal(10))
-    assert first.fails("copy_wal") == "another cluster writes to the lineage original of the store"
+    assert first.fails("copy_wal") == "another cluster writes to the backup history original of the store"
     assert first.tasks.session.is_lost
     before = store.contents(f"{BUCKET}/shop")
     lines = active_lineages(first.start().lines())

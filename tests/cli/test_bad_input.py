@@ -88,13 +88,13 @@ def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[
         ("backup", "keep"): ("20260131T030000Z",),
         ("backup", "unkeep"): ("20260131T030000Z",),
     }.get(command, ())
-    refused(*command, *more, says=("no haop.toml in", "or its parent folders", "haop init"))
+    refused(*command, *more, says=("no haop.toml in", "or its parent folders", "haop list"))
 
 
 @pytest.mark.quick
-def test_folder_of_a_plain_stack_leads_to_the_adoption(refused: Refusals, folder: Path) -> None:
+def test_folder_of_a_plain_stack_leads_to_its_protection(refused: Refusals, folder: Path) -> None:
     (folder / "compose.yaml").write_text("services: {}\n")
-    refused("status", says=("to adopt a service", "haop adopt SERVICE"))
+    assert refused("status", says=()).endswith("\nhint:  to back this stack up: haop protect\n")
 
 
 @pytest.mark.quick

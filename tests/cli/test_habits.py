@@ -68,7 +68,7 @@ WITH_JSON = [" ".join(words) for words, each in commands() if any("--json" in op
         ("status -C shop", "haop -C DIR status"),
         ("drill list -v", "haop -v drill list"),
         ("drill kill", "haop drill run NAME"),
-        ("restore orders", "haop restore table NAME"),
+        ("restore orders", "haop restore --help"),
         ("restore cluster --table orders", "haop restore table NAME"),
         ("guard start", "haop up"),
         ("guard logs", "haop logs --node guard"),

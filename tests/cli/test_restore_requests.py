@@ -129,7 +129,10 @@ def test_command_builds_its_request_and_the_former_spelling_is_refused(haop, req
     assert request_of(present) == expected
     done = haop(*shlex.split(former))
     assert (done.code, "No such option" in done.err) == (2, True), done.err
-    assert "haop restore machine FILE" in " ".join(done.err.split())  # Old recovery files name the former spelling.
+    hint = " ".join(done.err.partition("hint:")[2].split())
+    assert hint.count("haop ") == 1
+    if former.startswith("restore --from"):  # Old recovery files name that spelling.
+        assert hint == "haop restore machine FILE"
 
 
 def test_commands_finish_the_job_by_default(request_of):

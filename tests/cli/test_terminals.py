@@ -88,7 +88,7 @@ def test_an_error_is_wrapped_on_a_terminal_and_not_in_a_pipe(folder: Path) -> No
     shown = screen.run(command, folder, code=2, width=40)
     screen.assert_fits(shown, 40)
     assert shown.split() == piped.split()
-    assert "haop init shop" in shown
+    assert "haop list" in shown
 
 
 @pytest.mark.quick

@@ -46,15 +46,7 @@ _RESTORES = Policy(
     in_copied_folder="runs",
     traits=(),
 )
-_WHICH = Hint(
-    "to find the mistake: haop backup changes; for changed rows: haop undo COMMIT; else: haop restore rows TABLE, "
-    "haop restore table NAME, haop restore file PATH, haop restore deployment, haop restore cluster, or "
-    "haop restore machine FILE",
-    "restore",
-)
-_WHICH_APPLIES = Hint(
-    f"{_WHICH}; without --sql-only, an undo or a table's restore applies the change", includes=[_WHICH]
-)
+_WHICH = Hint("for the command that gets each thing back: haop restore --help", "restore")
 _OF_EVERY_RESTORE = {"dry_run", "yes", "as_json"}
 _OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
 
@@ -167,7 +159,13 @@ def undo(
 @Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())  # It opens no project.
 @listed(Task.BACKUP, 2)
 @habits.hints(
-    {"": _WHICH, "--undo --table --schema": _WHICH_APPLIES, habits.ANY_OPTION: _WHICH}
+    {
+        "": _WHICH,
+        "--undo": "haop undo COMMIT; it applies the change, unless you give --sql-only",
+        "--table --schema": "haop restore table NAME; it applies the change, unless you give --sql-only",
+        "--from": "haop restore machine FILE",
+        habits.ANY_OPTION: _WHICH,
+    }
 )  # Recovery files of earlier releases name options that are gone.
 def restore(ctx: typer.Context) -> None:
     """Get a table, a file, a deployment, the cluster or a lost machine back.

@@ -22,7 +22,7 @@ _TIME_HELP = 'As "2026-01-31 12:00" or "10 minutes ago".'
 _NAME_HELP = "A restore point, or a backup."
 _BEFORE_HELP = "Before this commit of haop backup changes."
 _ACCEPT_LOSS_HELP = "Stop before damaged or missing WAL."
-_LINE_HELP = "The lineage, if the backups have several."
+_LINE_HELP = "The backup history, if the backups have several."
 _STORE_TIME_HELP = "Read a versioned store as it was then."
 _WITH_NEGATION = {"keep_sequences", "skip_ids"}  # False is a choice
 LatestOption = Annotated[bool, typer.Option("--latest", help="The last state that is backed up.")]

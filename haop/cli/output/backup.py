@@ -66,7 +66,7 @@ def with_files(result: Result, status: Status | None, now: datetime) -> Result:
 
 
 def _lineage_text(lineage: Lineage, images: Images, *, offsite: bool) -> Iterator[Part]:
-    yield styled(f"lineage {lineage}", "bold")
+    yield styled(f"backup history {lineage}", "bold")
     yield from _table(lineage.repository)
     if not lineage.repository.backups:
         why = "; see why: haop logs --node offsite" if offsite else ""

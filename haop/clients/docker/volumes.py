@@ -130,15 +130,6 @@ def create(client: docker.APIClient, volume: str) -> None:
         client.create_volume(volume)
 
 
-def hint_without_volume(node: str) -> str:
-    """Return the hint for a node whose adopted volume is not on this machine."""
-    return Hint(
-        "if all nodes are lost: haop restore cluster; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
-        f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one",
-        "restore",
-    )
-
-
 def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     """Refuse an adopted volume that is missing, or that a container outside the cluster can write to.
 
@@ -148,7 +139,11 @@ def check_adopted(client: docker.APIClient, node: str, volume: str) -> None:
     if not exists(client, volume):
         raise Refused(
             f"the adopted volume {volume} of {node} is missing",
-            hint=hint_without_volume(node),
+            hint=Hint(
+                "if all nodes are lost: haop restore cluster; "
+                f"else remove `volume` from {node} in haop.toml: {node} then gets a new one",
+                "restore",
+            ),
         )
     others = [c["Names"][0].lstrip("/") for c in writers(client, volume) if "io.haop.id" not in c["Labels"]]
     if others:

@@ -16,7 +16,7 @@ from haop.core.state.records.pairing import Stage
 from haop.core.state.records.replacement import Task
 from haop.errors import HaopError
 from haop.model.finding import Finding
-from haop.model.hint import only_up
+from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 
 _STOPPED = {"addon-down", "unreachable"}
@@ -70,11 +70,13 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
     if not outage or any(status.reachable) or not cluster.deployment.manages_nodes:
         return findings
     if node := adopted_volume.missing(cluster, status):  # no other hint can help without the data
-        from haop.clients.docker.volumes import hint_without_volume  # noqa: PLC0415 - imports Docker's library, which is slow
-
         volume = cluster.project.spec.application.volumes[node]
         message = f"no node answers: the adopted volume {volume} is not on this machine"
-        elsewhere = replace(outage, message=message, hint=hint_without_volume(node))
+        hint = Hint(
+            "if the data are lost: haop restore cluster; on a second machine: haop follow ssh://USER@HOST/FOLDER",
+            "restore",
+        )
+        elsewhere = replace(outage, message=message, hint=hint)
         return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
     pause = guard_hold.current_pause(cluster.project)
     if not (pause and pause.why in {PAUSE_DOWN, PAUSE_STOPPED}) or any(n.service.has_failed for n in status.nodes):

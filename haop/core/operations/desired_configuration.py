@@ -153,8 +153,7 @@ def _require_same_runtime(opened: Project, written: Project) -> None:
     if (runtime := opened.spec.runtime) != written.spec.runtime:
         raise BadConfiguration(
             f'the cluster has runtime = "{runtime}"; with "{written.spec.runtime}" it would start empty',
-            hint=f"set it again in {CONFIG}; to take the data to several hosts: haop move; "
-            "for a new cluster, run haop init in another folder",
+            hint=f"set it again in {CONFIG}; to take the data to several hosts: haop move",
         )
 
 

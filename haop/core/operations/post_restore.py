@@ -89,7 +89,7 @@ def takes_writes(cluster: Cluster) -> bool:
 
 
 def _refused_writes(cluster: Cluster, progress: Progress) -> list[Finding]:
-    with progress.step("write through each route of clients"):
+    with progress.step("write through each address that clients use"):
         failed = [*routes.failures(cluster, _routes(cluster))]
     if unfit := [each.node for each in failed if each.node and _may_run_other_version(cluster, each.node)]:
         with tolerated(f"{', '.join(unfit)} could not be restarted"):

@@ -61,19 +61,17 @@ def find(start: Path) -> Path:
             f"no {CONFIG} in {start}: the folder {lost.name}, which your Compose files name, is missing",
             hint=f"write it again: haop join {shlex.quote(str(lost))}",
         )
-    if known := [each for each in lost_folders.clusters_of(start) if each.is_protected]:
+    clusters = lost_folders.clusters_of(start)
+    if known := [each for each in clusters if each.is_protected]:
         commands = [f"haop join --name {each.name}" for each in known] if len(known) > 1 else ["haop join"]
         raise FolderLost(
             f"no {CONFIG} in {start}: the files of {' and '.join(each.name for each in known)} are missing",
             hint=f"write them again: {'; '.join(commands)}",
         )
-    hint = (
-        "to see this machine's projects: haop list; change to the project's folder, or create a project: "
-        "haop init shop; if the folder is lost: haop join"
-    )
+    hint = "to see this machine's projects and their folders: haop list"
     if _has_compose_file(start):
-        steps = "to back a database up: haop protect SERVICE; to adopt a service, or to repair an adopted one"
-        hint = Hint(f"{hint}; {steps}: haop adopt SERVICE", "adopt", includes=[hint])
+        repair = Hint("its adopted database has lost haop's folder; to write it again: haop adopt SERVICE", "adopt")
+        hint = repair if clusters else "to back this stack up: haop protect"
     elif application := next(filter(adopted_projects, filter(_has_compose_file, start.parents)), None):
         hint = f"change to the application's folder: cd {shlex.quote(str(application))}"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)

@@ -95,7 +95,7 @@ def summary(stored: StoredProject) -> Iterator[str]:
     else:
         kind = f"which protects {spec.container}" if spec.container else f"a cluster of {len(spec.nodes)} nodes"
         yield f"found {spec.name}, {kind}: PostgreSQL {spec.postgres}, database {spec.database}"
-    yield f"lineage {stored.lineage}"
+    yield f"backup history {stored.lineage}"
     yield f"backups: {len(content.backups)}, the newest of {local_time(max(each.at for each in content.backups))}"
     yield from (f"can be restored: {period}" for period in content.ranges)
 
@@ -232,7 +232,7 @@ def _taken_error(root: Path) -> Refused:
         )
         return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=hint)
     hint = Hint(
-        "if its database runs: haop status; to restore with its own files: haop restore cluster --latest; "
+        "to restore with its own files: haop restore cluster --latest; "
         f"to restore with the store's files, move that folder out of {root.parent}, where a build could copy it",
         "restore",
     )
@@ -243,6 +243,6 @@ def _require_unused_name(name: str) -> None:
     if name in applied_volume.clusters():
         raise Refused(
             f"this machine has {name} already",
-            hint="for a rehearsal beside it, run in its folder: haop copy FOLDER --offsite; "
-            f"if only its folder is lost: haop join --name {name}; if it is a rehearsal, {END_REHEARSAL}",
+            hint="for a rehearsal beside it, run in the folder that haop list shows: haop copy FOLDER --offsite; "
+            f"if it is a rehearsal, {END_REHEARSAL}",
         )

@@ -31,7 +31,7 @@ def check(cluster: Cluster, checks: Preflight, operator: Operator) -> str | None
         later = _later_writes(cluster, operator)
     except (HaopError, OSError) as error:
         message = f"haop cannot tell whether production has gone on since the restore: {error}"
-        hint = "once the store answers, look for a lineage with later writes: haop backup list --offsite"
+        hint = "once the store answers, look for a backup history with later writes: haop backup list --offsite"
         operator.warn(message, hint)
         checks.unknown(message, hint)
         return "Make it production, although it may lack later writes?"
@@ -59,4 +59,4 @@ def _later_writes(cluster: Cluster, operator: Operator) -> list[str]:
         return []
     with operator.step("list the offsite store"), started(cluster, Offsite.name):
         others = [each for each in OffsiteStore.of(cluster).lineages() if not each.rehearsal]
-    return [f"lineage {each}" for each in others if each.last_write and each.last_write > since]
+    return [f"backup history {each}" for each in others if each.last_write and each.last_write > since]

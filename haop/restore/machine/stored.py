@@ -77,7 +77,7 @@ def read(
         error.hint = "; ".join(_contents(each) for each in found)
         raise
     if not any(choice.wal_run(lineage.repository, route.history, each.start).segments for each in route.backups):
-        problem = f"cannot restore {route.title}: the lineage {lineage.name} lacks its WAL"
+        problem = f"cannot restore {route.title}: the backup history {lineage.name} lacks its WAL"
         raise Refused(problem, hint="; ".join(_contents(each) for each in found))
     with operator.step("read the configuration"):
         versions = (_unpack(run("configuration", lineage.name, str(skipped))) for skipped in count())

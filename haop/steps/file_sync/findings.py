@@ -56,8 +56,8 @@ def problems(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
             code="files-deletion-held",
             severity=Severity.WARNING,
             message=_held_message(status, follower),
-            hint="if all of that was intended: haop acknowledge; otherwise check the source's mounts, "
-            f"or get the files on {follower}, and put them back on the source; {'; '.join(rescues)}",
+            hint="if all of that was intended: haop acknowledge; otherwise "
+            f"get the files on {follower}, and put them back on the source; {'; '.join(rescues)}",
         )
 
 
@@ -79,7 +79,7 @@ def notes(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
     if status.edited:
         hint = (
             "if the source lacks one that the application needs, copy it there; "
-            f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
+            f"to get the source's version, delete the file on {follower}"
         )
         yield advice(code="files-edited", message=_edited_message(status, follower), hint=hint)
     if emptied := _emptied_message(status, follower):

@@ -59,7 +59,7 @@ class Remote:
         try:
             address = socket.gethostbyname(name)
         except (OSError, UnicodeError) as error:
-            hint = "the follower needs a direct route to it; name it by an IPv4 address"
+            hint = "the follower must reach it directly; name it by an IPv4 address"
             raise Refused(f"{name} has no IPv4 address that this machine knows", hint=hint) from error
         if address.startswith("127."):
             raise Refused(f"{name} is this machine", hint="run haop follow on the second machine")

@@ -148,7 +148,7 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         raise Refused(
             f"{found.name} has PostgreSQL {found.version}; haop protects {SUPPORTED}",
             hint=Hint(
-                "for hourly dumps, in its folder: haop protect; or upgrade it; "
+                "for hourly dumps, in its folder: haop protect; "
                 f"or copy it into a cluster of a newer version: haop adopt {found.service or found.name}",
                 "adopt",
             ),

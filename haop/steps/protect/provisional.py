@@ -96,7 +96,7 @@ def findings(server: ProtectedServer) -> Iterator[Finding]:
         message, hint = f"the other data do not reach the store: {health.offsite_error}", "haop logs --node offsite"
     elif is_archived and health.restorable:
         severity, hint = Severity.INFO, "how to restore it: haop backup list"
-        message = f"the other data are backed up in the provisional lineage {lineage}"
+        message = f"the other data are backed up in the provisional backup history {lineage}"
     elif is_archived or is_new:
         severity, message, hint = Severity.INFO, "the first backup of the other data is being taken", "haop backup list"
     elif running:

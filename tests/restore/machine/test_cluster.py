@@ -97,7 +97,7 @@ def test_line_without_wal_is_refused_before_anything_is_written(restore, folder,
 
     done = restore(URL, "--yes")
 
-    assert (done.code, "the lineage original lacks its WAL" in " ".join(done.err.split())) == (2, True), done
+    assert (done.code, "the backup history original lacks its WAL" in " ".join(done.err.split())) == (2, True), done
     assert [*folder.rglob("*")] == [folder / "new"]
 
 

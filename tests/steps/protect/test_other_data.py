@@ -65,7 +65,7 @@ def test_upgrade_is_backed_up_at_once_and_the_earlier_backups_go_on_when_their_d
         shop.sql("INSERT INTO orders (note) VALUES ('second')")
         assert await_provisional(shop) == provisional
         assert shop.problems(3) == ["other-data"]
-        assert f"backed up in the provisional lineage {provisional.name}" in shop.haop("status", code=3)
+        assert f"backed up in the provisional backup history {provisional.name}" in shop.haop("status", code=3)
         assert "no backup expires" in shop.haop("backup", "prune", code=1)
         assert contents(shop.repository) == earlier
         options = re.search(r"haop copy \S+ (--line .*)", shop.haop("backup", "list"))[1].split()

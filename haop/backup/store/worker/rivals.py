@@ -61,7 +61,7 @@ class Rivals:
         session, written_at = self._session, self._last_write(lineage)
         if self._writer.claim.predates(written_at):
             if lineage not in self._last_writes and written_at > session.timers.now() - _DAY:
-                log.write("WARNING", f"another cluster has written to the store, as the lineage {lineage}")
+                log.write("WARNING", f"another cluster has written to the store, as the backup history {lineage}")
             self._last_writes[lineage] = written_at
         if self._last_writes:
             latest, name = max((moment, name) for name, moment in self._last_writes.items())

@@ -117,4 +117,6 @@ class Tasks:
         former.record("finished", timers.now())
         shutil.rmtree(work)
         lineage = tasks.session.lineage
-        log.write("LOG", f"the lineage {lineage} has all backups and WAL from before the upgrade: {former.path.name}")
+        log.write(
+            "LOG", f"the backup history {lineage} has all backups and WAL from before the upgrade: {former.path.name}"
+        )

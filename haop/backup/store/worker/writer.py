@@ -64,7 +64,7 @@ class LineageWriter:
         self._read_end()
         if session.folder.has("offsite.restored") or self.claim.is_taken(self.end):
             session.lose()
-            raise HaopError(f"another cluster writes to the lineage {session.lineage} of the store")
+            raise HaopError(f"another cluster writes to the backup history {session.lineage} of the store")
         if not self.end.token:
             session.lose()
             raise HaopError("files of the store were deleted")
@@ -82,7 +82,7 @@ class LineageWriter:
         writer = session.rclone.read(session.prefix + WRITER)
         if writer == DAMAGED:
             session.lose()
-            problem = f"objects of the lineage {session.lineage} were overwritten, and are copied again"
+            problem = f"objects of the backup history {session.lineage} were overwritten, and are copied again"
             raise HaopError(f"{problem}: is the store's key stolen?")
         if not writer:
             self._inventory.outdate(TOP)
@@ -127,7 +127,7 @@ class LineageWriter:
         born = session.folder.number("ended") or session.timers.now()
         session.lineage = lineages.new_name(born, new_token())
         self.claim, self.end, self._origin = Claim(session.lineage, str(born)), End(), origin
-        log.write("LOG", f"this cluster copies to a lineage of its own: {session.lineage}")
+        log.write("LOG", f"this cluster copies to a backup history of its own: {session.lineage}")
         self._inventory.forget()
         self._inventory.list_again(TOP)
 

@@ -128,10 +128,9 @@ class Election:
             raise Refused(
                 f"this cluster has had a database, but no node has its data{where}",
                 hint=Hint(
-                    "start the hosts that have them, or put them back into haop.toml; to restore a backup: "
-                    "haop restore cluster; to begin with an empty database: haop down --volumes, then haop up",
+                    "start the hosts that have them, and list them in haop.toml; "
+                    "if they are lost: haop restore cluster",
                     "restore",
-                    "up",
                 ),
             )
         if surveyed.silent and not (self._accept_loss and surveyed.blank):

@@ -267,8 +267,7 @@ def check_image(spec: ClusterSpec, containers: Containers, built: str | None = N
             f"the image {node_image(spec)} has PostgreSQL {found[1]}; haop.toml says postgres = {spec.postgres}",
             hint=Hint(
                 f"if the cluster is new or was created with this image: haop down, set postgres = {found[1]} in "
-                f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}. "
-                "To change the version of existing data: haop upgrade --to VERSION",
+                f"haop.toml, haop up (its data are kept); otherwise choose an image of PostgreSQL {spec.postgres}",
                 "up",
             ),
             found=int(found[1]),

@@ -142,8 +142,8 @@ def docker_exposes_containers(facts: Facts) -> Results:
     elif facts.machine.system == "linux" and facts.machine.engine < 28:
         yield info(
             f"Docker {facts.machine.engine} lets machines on the same network reach the containers' published ports",
-            hint="upgrade to Docker 28; until then, unless a VPN or a route must reach the addresses of any bridge "
-            f"named br-*, after each boot: {_DROP_DIRECT}",
+            hint="upgrade to Docker 28; until then, unless a VPN or another network must reach the addresses "
+            f"of any bridge named br-*, after each boot: {_DROP_DIRECT}",
         )
 
 

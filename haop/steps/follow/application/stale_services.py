@@ -52,8 +52,8 @@ def findings(project: Project, paired: Pairing, docker: Docker) -> Iterator[Find
             code="application-stale",
             severity=Severity.WARNING,
             message=f"services have another image than {paired.peer} ran, and may not fit the data: {', '.join(names)}",
-            hint=f"deploy {wanted} here; or, once its registry or that machine answers: "
-            "haop promote --start-application; or, if the application works: haop acknowledge",
+            hint=f"once the registry or that machine gives {wanted}: haop promote --start-application; "
+            "if the application works as it is: haop acknowledge",
         )
 
 
