@@ -40,7 +40,8 @@ A project has two files that you edit: `haop.toml` describes the cluster, and [`
 change of either, run `haop up`. haop refuses an unknown key or an invalid value in `haop.toml`, and names the key.
 Either file may be saved as UTF-8, with or without a byte order mark, or as UTF-16.
 haop refuses either file if it is larger than 1 MiB, and tables or lists that are nested more than 100 deep. It also refuses a Compose
-file that is larger than 1 MiB, or that has over 50,000 values with its aliases written out.
+file that is larger than 1 MiB, or that has over 50,000 values with its aliases written out; `haop protect` then warns, and protects only the database.
+Commands that only look at a running cluster, such as `haop status`, warn of a `haop.toml` that they cannot read, and use the one that was last applied.
 
 A default is what applies when the key is missing; `haop init` writes other values for some keys.
 

@@ -23,7 +23,7 @@ def of(file: Path) -> tuple[tuple[str, str], ...]:
         with suppress(OSError, UnicodeError):  # Compose reports a file that it cannot read.
             return _of_text(reading.read_as_saved(file))
     except (reading.LimitError, PastLimit) as error:
-        raise Refused(f"haop cannot read {file}: {error}", hint="see whether that is the right file") from None
+        raise Refused(f"haop cannot read {file}: {error}", hint="make that file smaller and flatter") from None
     return ()
 
 

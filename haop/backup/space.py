@@ -59,7 +59,7 @@ class Estimate:
 
     @property
     def summary(self) -> str:
-        places = ", here and offsite" if self.has_store else ""
+        places = ", also offsite" if self.has_store else ""
         return f"about {size(self.month_bytes)} after a month, {size(self.year_bytes)} after a year{places}"
 
     @property

@@ -43,7 +43,7 @@ def test_plan_of_an_adoption_has_the_space_and_warns_of_a_small_disk(folder, is_
     made = plan.with_protection(adoption(server=server), Protection(str(folder / "new" / "backups")), has_store=True)
     for result in (adopt.short_plan(made, None, "haop", "shop"), adopt.planned(made, None)):
         text = "\n".join(result.text)
-        assert f"{size(made.space.year_bytes)} after a year, here and offsite" in text
+        assert f"{size(made.space.year_bytes)} after a year, also offsite" in text
         assert ("backup-space" in text) == is_large
 
 

@@ -308,9 +308,9 @@ class _Search:
         self, since: datetime | None, until: datetime | None, missing: str | None, *, is_first: bool
     ) -> None:
         if is_first:
-            reason = "the archive has no WAL of that time"
+            reason = "that is before the archive begins"
             if self._found.former:
-                reason += ", or it was set aside, as by an upgrade"
+                reason += ", or its WAL was set aside, as by an upgrade"
             self._add_unread(since, until, reason, is_before_archive=True)
         elif missing:
             self._add_unread(since, until, missing)

@@ -86,7 +86,8 @@ class Project:
                 hint = "read it from the cluster: haop join"
             raise BadConfiguration(f"{path}: cannot be read ({error.strerror})", hint=hint) from error
         except (OSError, ValueError) as error:
-            raise BadConfiguration(f"{path}: cannot be read ({error})") from error
+            hint = "correct that file, or restore it from your backup"
+            raise BadConfiguration(f"{path}: cannot be read ({error})", hint=hint) from error
 
     @property
     def whole(self) -> Project:

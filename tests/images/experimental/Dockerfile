@@ -1,4 +1,4 @@
-# The base of a double of a PostgreSQL that is not released: Debian's newer suite, and only the server from experimental.
+# The base of a double of a PostgreSQL that Debian has not released: Debian's newer suite, and only the server from experimental.
 ARG BASE=debian:forky-slim
 FROM $BASE
 RUN set -eu; \
