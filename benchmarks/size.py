@@ -113,7 +113,7 @@ class Grown(WithHaop):
 
     def back_up(self) -> None:
         keys = f'repository = "{BACKUPS}"\naccept_same_disk = true\ntest_every = "0s"\nfiles = false\n#'
-        self.first.edit("shop-ha/haop.toml", r"(?<=\n)enabled = false", keys)
+        self.first.edit("shop-ha/haop.toml", r"(?<=\n)enabled = false(?= +# false: no backups)", keys)
         self.first.haop("up", "--yes")
         wait_until(
             lambda: any(self.first.file(BACKUPS).glob("backups/*.info")),

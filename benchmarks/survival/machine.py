@@ -15,7 +15,6 @@ import psutil
 
 from benchmarks import gaps
 from benchmarks.survival import name_server
-from haop.backup.config import Offsite
 from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
 from haop.system.waiting import wait_until
 from tests import support
@@ -23,7 +22,7 @@ from tests.core.compose.current_engine import REGISTRY
 from tests.core.hosts import lab
 from tests.core.hosts.support import image
 from tests.journeys.account import BOOT, Account
-from tests.journeys.images import IMAGE, images
+from tests.journeys.images import IMAGE, images, offsite_images
 
 BACKUPS = "/srv/backups"
 COMMAND_SECONDS = 600
@@ -162,4 +161,4 @@ def three_machines() -> Iterator[list[Machine]]:
 def _images() -> list[str]:
     with support.folder() as folder:
         patroni = image(folder / "alone", int(IMAGE.partition(":")[2]))
-    return [*images(), patroni, ETCD_IMAGE, PROXY_IMAGE, Offsite(store="").image]
+    return [*images(), patroni, ETCD_IMAGE, PROXY_IMAGE, *offsite_images()]
