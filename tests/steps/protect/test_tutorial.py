@@ -20,8 +20,10 @@ SCREEN = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")  # a command, and w
 ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
 # The reader copies this command from the previous screen.
 COPIED = "haop undo"
-# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL.
-VARIES = re.compile(r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= (B|s)\b)|(?<= )([KMG]iB|Bytes)\b")
+# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL; IDs.
+VARIES = re.compile(
+    r"\([0-9a-f]{12}\)|(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= (B|s)\b)|(?<= )([KMG]iB|Bytes)\b"
+)
 
 
 @pytest.mark.usefixtures("default_timings")
