@@ -192,7 +192,7 @@ def hand_over(file: Path) -> None:
     """Show the recovery file, and wait until the operator has stored it: this machine has the only copy."""
     terminal = Terminal()
     terminal.announce("\nWithout this file, a lost machine's backups stay locked. Copy it into a password manager:\n")
-    terminal.announce(file.read_text())
+    typer.echo(file.read_bytes(), err=True)  # Text would be wrapped, and the owner would copy a broken key.
     with on_interrupt(terminal.remark, lambda: f"all else is done; keep this file elsewhere: {file}"):
         while not terminal.allows("Have you stored it outside of this machine?"):
             terminal.announce(f"Store it now; it is also in {file}")
