@@ -137,7 +137,7 @@ def test_dropped_table_is_restored_into_a_new_schema(shared: Cluster, haop: Haop
     for name, rows in (("orders", 500), ("Parts", 7)):
         done = haop(*where, "restore", "table", "--sql-only", f"app.{name}", "--to-name", "before")
         assert done.code == 0, done.err
-        (found,) = re.findall(rf"^(restored_\w+)\.{name} has {rows} rows", done.out, re.MULTILINE)
+        (found,) = re.findall(rf"^(restored_\w+)\.\"?{name}\"? has {rows} rows", done.out, re.MULTILINE)
         assert query(shared, f'SELECT count(*) FROM {found}."{name}"') == [(rows,)]
         owner = f"SELECT tableowner FROM pg_tables WHERE schemaname = '{found}'"
         assert query(shared, owner) == [(shared.project.spec.owner,)]
