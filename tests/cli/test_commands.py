@@ -559,7 +559,7 @@ def test_no_color_disables_colours(folder: Path, shop: Cluster) -> None:
     argv = (*HAOP, "-C", "shop", "status")
     assert colour.search(on_a_terminal(*argv, cwd=folder))
     plain = on_a_terminal(*argv, cwd=folder, NO_COLOR="1")
-    assert "shop is running" in plain
+    assert "nothing can be restored" in plain
     assert not colour.search(plain)
 
 

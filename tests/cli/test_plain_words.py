@@ -3,9 +3,11 @@
 import re
 
 import pytest
+import typer.main
 
+from haop.cli.app import app
 from tests.cli.messages import ROOT, messages
-from tests.cli.test_habits import commands
+from tests.releases.names import commands
 
 pytestmark = pytest.mark.quick
 
@@ -33,7 +35,7 @@ def test_no_explanation_has_an_inner_term():
 def test_no_help_has_an_inner_term():
     texts = [
         text
-        for _, command in commands()
+        for _, command in commands(typer.main.get_command(app))
         for text in (command.help, command.epilog, *(getattr(option, "help", None) for option in command.params))
     ]
     assert [text for text in texts if text and INNER_TERM.search(text)] == []

@@ -21,7 +21,7 @@ from haop.restore.drill import production
 from haop.restore.tables.manifest import Item
 from haop.restore.tables.selection import parse_selection
 from tests.cli import sample_status
-from tests.cli.test_widths import rendered
+from tests.cli.rendering import rendered
 from tests.unit.samples.protected import CONTAINER
 
 pytestmark = pytest.mark.quick

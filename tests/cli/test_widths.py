@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 import typer
-from rich.console import Console, Group, RenderableType
+from rich.console import Group, RenderableType
 from rich.text import Text
 
 from haop.cli.app import app
@@ -19,22 +19,13 @@ from haop.model.finding import Finding, Severity
 from haop.model.wrapping import wrap
 from tests import terminal
 from tests.cli.messages import ROOT, messages
+from tests.cli.rendering import rendered
 from tests.cli.sample_status import NOW, status
 from tests.drills.sample_reports import LOSSY, SEEN, report
 
 pytestmark = pytest.mark.quick
 
 WIDTHS = (160, 80, 60)
-
-
-def rendered(width: int, what: RenderableType) -> str:
-    console = Console(width=width, highlight=False, color_system=None)
-    with console.capture() as capture:
-        console.print(what)
-    text = capture.get()
-    assert "…" not in text, text
-    assert max(map(len, text.splitlines())) <= width, text
-    return text
 
 
 def rows(text: str, *names: str) -> Iterator[list[str]]:

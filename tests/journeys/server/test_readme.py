@@ -9,10 +9,10 @@ import pytest
 
 from tests import terminal
 from tests.cli.pages import ROOT
+from tests.cli.shown_screens import ANSWERS, SCREEN, missing
 from tests.journeys.server import stacks
 from tests.journeys.server.server import Server, machines
 from tests.journeys.twins.hosts import POSTGRES
-from tests.steps.protect.test_tutorial import ANSWERS, SCREEN, missing
 
 README = (ROOT / "README.md").read_text()
 STORE = "s3://backups/server1"  # The test has an SFTP server in its place.

@@ -11,19 +11,14 @@ from tests import terminal
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
 from tests.cli.pages import ROOT, containers_of, environment_with
+from tests.cli.shown_screens import ANSWERS, SCREEN, missing
 from tests.conftest import require_compose
 from tests.steps.protect.stack import Stack
 
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 README = (ROOT / "README.md").read_text().partition("## Undo a mistake")[2].partition("\n## ")[0]
-SCREEN = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")  # a command, and what it prints
-ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
 # The reader copies this command from the previous screen.
 COPIED = "haop undo"
-# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL; IDs.
-VARIES = re.compile(
-    r"\([0-9a-f]{12}\)|(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= (B|s)\b)|(?<= )([KMG]iB|Bytes)\b"
-)
 
 
 @pytest.mark.usefixtures("default_timings")
@@ -103,21 +98,6 @@ def run(folder, key):
 
 def block(language):
     return re.search(rf"(?ms)^```{language}\n(.*?)^```", PAGE)[1]
-
-
-def missing(shown, screen):
-    """Return the shown lines that the screen lacks. Line breaks do not count, because they depend on paths."""
-    rest, lacking = words(screen), []
-    for line in shown.splitlines():
-        if line.strip() not in {"", "..."}:
-            _, found, after = rest.partition(words(line))
-            rest = after if found else rest
-            lacking += [] if found else [line]
-    return lacking
-
-
-def words(text):
-    return VARIES.sub("N", " ".join(text.split()))
 
 
 def remove(folder):
