@@ -49,7 +49,6 @@ class Version:
     """A major version. Templates have it as `version`."""
 
     major: int
-    released: bool = True  # haop is tested with a release, not only a candidate; `haop init` prefers these
     # Binary formats.
     control_version: int  # PG_CONTROL_VERSION of pg_control.h
     min_recovery_offset: int  # of minRecoveryPoint in the control file
@@ -114,7 +113,6 @@ _18 = replace(
 _19 = replace(
     _18,
     major=19,
-    released=False,
     control_version=1905,
     min_recovery_offset=144,
     wal_magic=0xD122,
@@ -124,7 +122,6 @@ _19 = replace(
 VERSIONS = {each.major: each for each in (_15, _16, _17, _18, _19)}
 
 POSTGRES_VERSIONS = tuple(VERSIONS)
-RELEASED_VERSIONS = tuple(major for major, each in VERSIONS.items() if each.released)
 SUPPORTED = f"{POSTGRES_VERSIONS[0]} to {POSTGRES_VERSIONS[-1]}"
 
 

@@ -50,9 +50,7 @@ def init(
     nodes: Annotated[int, typer.Option(min=2, max=9, help="Number of nodes.")] = 2,
     postgres: Annotated[
         int | None,
-        typer.Option(
-            min=POSTGRES_VERSIONS[0], max=POSTGRES_VERSIONS[-1], help="Major version; default: newest released."
-        ),
+        typer.Option(min=POSTGRES_VERSIONS[0], max=POSTGRES_VERSIONS[-1], help="Major version; default: the newest."),
     ] = None,
     runtime: Annotated[
         Literal["compose", "local", "hosts"] | None,
