@@ -26,6 +26,8 @@ T = TypeVar("T")
 
 INTERVAL_SECONDS = 1.0
 WAIT_SETTING = "synchronized_standby_slots"
+# What commits wait for in strict mode while no standby is known: with Patroni 5, and until its restart with Patroni 4.
+_NO_STANDBY = ("__patroni_strict_sync_replica_placeholder__", "*")
 _ANSWER_SECONDS = 3.0
 # A standby looks for slots only every 30 s while none changes. It is woken for so many syncs.
 _WAKING_SYNCS = 30
@@ -163,7 +165,7 @@ def standbys_to_wait_for(server: Server, slots: Mapping[str, str]) -> frozenset[
     if server.standby or not server.slots:
         return frozenset()
     streaming = server.streaming & {*slots.values()}
-    if not streaming and server.commits_wait_for & {*slots, "*"}:
+    if not streaming and server.commits_wait_for & {*slots, *_NO_STANDBY}:
         others = frozenset(slots.values()) - {slots[server.name]}
         return others & (server.waits_for or frozenset()) or others
     return streaming

@@ -295,7 +295,7 @@ def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
         )
     elif not sync_nodes(spec, primary.server):
         effect = "commits are blocked"
-        # Patroni's strict mode waits for "*", which is any receiver of WAL.
+        # Until its restart, a node may run Patroni 4, whose strict mode waits for "*", which is any receiver of WAL.
         if spec.hosts and (others := ", ".join(sorted(primary.server.sync_standbys))):
             effect = f"only {others} confirms commits, which is not a node: a failover would lose them"
         hint = only_up("start a standby")

@@ -270,7 +270,10 @@ class ClusterSpec:
 
     @property
     def advances_archive_slot(self) -> bool:
-        """Whether the archive streams without its slot, and advances it by SQL: Patroni's "*" must not count it."""
+        """Whether the archive streams without its slot, and advances it by SQL.
+
+        Until its restart, a node may run Patroni 4, whose strict mode would let the archive confirm commits.
+        """
         return bool(self.hosts) and self.sync_strict and self.has_archive
 
     @property

@@ -215,7 +215,7 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
     primary = support.primary_of(shop)
 
     def has_lost_both():
-        return support.sql(shop, primary, "SHOW synchronous_standby_names") == [("ANY 1 (*)",)]
+        return not support.sql(shop, primary, "SELECT FROM pg_stat_replication WHERE sync_priority > 0")
 
     def waiting_write(pool, table):
         """The write waits for as long as `haop up` runs, so its time limit begins with `result`."""

@@ -1,4 +1,4 @@
-"""A Patroni cluster with `sync_strict`. Without a standby Patroni waits for "*", which is any receiver of WAL."""
+"""A Patroni cluster with `sync_strict`. Only a standby may confirm commits."""
 
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -43,7 +43,7 @@ def test_the_archive_confirms_no_commit_also_after_a_switchover(haop, shop):
     support.sql(shop, primary, "CREATE TABLE t (n int)")
     await_archived(shop)
     shop.runtime.kill(standby)
-    await_row(shop, primary, "SELECT 1 WHERE strpos(current_setting('synchronous_standby_names'), '*') > 0")
+    await_row(shop, primary, "SELECT 1 FROM pg_stat_replication HAVING count(*) FILTER (WHERE sync_priority > 0) = 0")
     with ThreadPoolExecutor(1) as pool:
         commit = pool.submit(support.sql, shop, primary, "INSERT INTO t VALUES (1)")
         try:

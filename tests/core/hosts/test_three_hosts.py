@@ -250,10 +250,11 @@ def test_primary_that_is_cut_off_loses_no_acknowledged_commit_by_default(site):
     """Its clients still reach it. It first loses only its standbys' streams, and must not go on alone."""
     site.await_health()
     old = site.primary
-    others = sorted(site.nodes.keys() - {old})
+    others, begun = sorted(site.nodes.keys() - {old}), str(int(time.time()))
 
-    def waits_for_any_standby():
-        return "*" in site.sql("SHOW synchronous_standby_names", old)[0][0]
+    def has_missed_the_standbys():
+        log = run(("docker", "-H", site.machine(old).engine, "logs", "--since", begun, f"{site.name}-{old}-1"))
+        return "No active replication connections" in log.stdout + log.stderr
 
     def is_replaced():
         return any(site.sql("SELECT pg_is_in_recovery()", node) == [(False,)] for node in others)
@@ -261,7 +262,7 @@ def test_primary_that_is_cut_off_loses_no_acknowledged_commit_by_default(site):
     with Clients(site) as clients:
         with site.deaf(old, others, "tcp dport 5432"):
             site.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication", old)
-            wait_until(waits_for_any_standby, deadline=60, pause=0.5, waiting_for="Patroni to miss the standbys")
+            wait_until(has_missed_the_standbys, deadline=60, pause=0.5, waiting_for="Patroni to miss the standbys")
         clients.await_more()
         site.await_health()
         with site.deaf(old, others):

@@ -32,6 +32,7 @@ NEW = Server(
         ({}, set()),
         ({"commits_wait_for": {"db2"}}, {"db2"}),
         ({"commits_wait_for": {"*"}, "waits_for": frozenset()}, {"db2", "db_3"}),
+        ({"commits_wait_for": {"__patroni_strict_sync_replica_placeholder__"}}, {"db2"}),
         ({"commits_wait_for": {"haop_archive"}}, set()),
         ({"streaming": {"db2"}, "slots": {}}, set()),
         ({"streaming": {"db2"}, "standby": True}, set()),

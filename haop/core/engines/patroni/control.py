@@ -27,6 +27,8 @@ from haop.model.status import ClusterStatus
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 
+# The holder of the leader key has one of these. It is "promoted" until its server has left recovery.
+LEADER_ROLES = frozenset({"leader", "promoted", "standby_leader"})
 _LEASE_SECONDS, _RENEWAL_SECONDS = 15, 4.0
 
 _CHANGE_SECONDS = 60.0
@@ -221,7 +223,7 @@ class PatroniNodes(Nodes):
         raise problem
 
     def members(self, node: str) -> Mapping[str, str]:
-        """Return the role of each member, as the Patroni of that node reads it from etcd.
+        """Return the role of each member, as the Patroni of that node reads it from etcd; see `LEADER_ROLES`.
 
         Raises:
             ConnectionFailed: that Patroni does not answer.

@@ -11,6 +11,7 @@ from haop.core.engines.patroni.control import PatroniNodes
 from haop.core.engines.patroni.services import dynamic
 from haop.core.project.audit import record
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
+from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.system.waiting import wait_until
 
@@ -73,7 +74,8 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
             document["slots"] = {**dict.fromkeys(current.get("slots") or ()), **wanted["slots"]}
         nodes.request(primary, "/config", document, method="PATCH")
         record(nodes.project, "change Patroni's configuration", ", ".join(changed))
-    _apply_sync_strict(nodes, primary)
+    if nodes.spec.sync_strict or "synchronous_mode_strict" in changed:
+        _await_sync_strict(nodes, primary)
     if "postgresql" in changed:
         parameters = wanted["postgresql"]["parameters"]
 
@@ -97,57 +99,25 @@ def _record_start_of_sync(nodes: PatroniNodes) -> None:
         client.write(nodes.voters(), nodes.project.tls, nodes.key("sync-since"), since)
 
 
-def _apply_sync_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Make `synchronous_standby_names` on the primary agree with `synchronous_mode_strict`.
+def _await_sync_strict(nodes: PatroniNodes, primary: str) -> None:
+    """Wait until the primary's commits require a standby, or without `sync_strict` no longer wait for a missing one.
 
     Raises:
         DeadlineExceeded: Patroni does not change `synchronous_standby_names`.
     """
-    if nodes.spec.sync_strict:
-        _enable_strict(nodes, primary)
-    elif nodes.sync and _waits_for_any(nodes):
-        _disable_strict(nodes, primary)
+    spec = nodes.spec
 
-
-def _enable_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Reload Patroni until the primary requires a synchronous standby.
-
-    Patroni replaces an empty setting by "*" when it reloads, once its loop has read the configuration.
-    """
-
-    def waits() -> bool:
-        if all(node.server.synchronous_standby_names for node in nodes.observe().primaries):
-            return True
-        nodes.request(primary, "/reload")
+    def is_applied() -> bool:
         nodes.wake_ha_loop(primary)
-        return False
+        servers = [node.server for node in nodes.observe().primaries]
+        if spec.sync_strict:
+            return all(server.synchronous_standby_names for server in servers)
+        return not any(commits_wait(spec, server) for server in servers)
 
     wait_until(
-        waits,
+        is_applied,
         deadline=_LOOPS_SECONDS,
         pause=0.5,
-        waiting_for=f"{primary} to require a standby",
+        waiting_for=f"{primary} to {'require' if spec.sync_strict else 'stop requiring'} a standby",
         hint=f"haop logs --node {primary}",
     )
-
-
-def _disable_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Make the primary stop requiring a standby, by leaving quorum mode for a moment.
-
-    Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby.
-    """
-    nodes.request(primary, "/config", {"synchronous_mode": True}, method="PATCH")
-    try:
-        wait_until(
-            lambda: not _waits_for_any(nodes),
-            deadline=_LOOPS_SECONDS,
-            pause=0.1,
-            waiting_for=f"{primary} to stop requiring a standby",
-            hint=f"haop logs --node {primary}",
-        )
-    finally:
-        nodes.request(primary, "/config", {"synchronous_mode": "quorum"}, method="PATCH")
-
-
-def _waits_for_any(nodes: PatroniNodes) -> bool:
-    return any("*" in node.server.synchronous_standby_names for node in nodes.observe().primaries)

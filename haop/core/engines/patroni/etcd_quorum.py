@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 
 from haop.clients.etcd import client
 from haop.core.engines.patroni import election, etcd_members
-from haop.core.engines.patroni.control import PatroniNodes
+from haop.core.engines.patroni.control import LEADER_ROLES, PatroniNodes
 from haop.core.engines.patroni.etcd_members import Member
 from haop.core.project.audit import record
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
@@ -204,7 +204,7 @@ def await_end_of_lease(nodes: PatroniNodes) -> None:
 
     def has_expired() -> bool:
         with suppress(ConnectionFailed):  # Patroni answers again once it has reconnected to etcd
-            return bool(nodes.observe().primary) or "leader" not in nodes.members(nodes.any_member()).values()
+            return bool(nodes.observe().primary) or LEADER_ROLES.isdisjoint(nodes.members(nodes.any_member()).values())
         return False
 
     wait_until(has_expired, deadline=3 * pace.ttl, pause=0.2, waiting_for="the lease of the lost primary to end")

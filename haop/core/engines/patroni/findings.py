@@ -9,7 +9,7 @@ from haop.clients.etcd import client
 from haop.clients.etcd.client import Health
 from haop.clients.etcd.https import SECONDS
 from haop.core.engines.patroni import cuts, etcd_members, lag, survey
-from haop.core.engines.patroni.control import PatroniNodes
+from haop.core.engines.patroni.control import LEADER_ROLES, PatroniNodes
 from haop.core.runtimes.hosts import shared_files
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
 from haop.model.config.hosts import TUNNEL, VOTER
@@ -159,7 +159,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
                 message=f"Patroni would not promote {member['name']}: haop down has set the tag nofailover",
                 hint=only_up("unless it is still running"),
             )
-    leaders = [each["name"] for each in cluster["members"] if each["role"] in {"leader", "standby_leader"}]
+    leaders = [each["name"] for each in cluster["members"] if each["role"] in LEADER_ROLES]
     if leaders != [primary]:
         yield Finding(
             code="leader-differs",

@@ -9,7 +9,7 @@ from haop.clients.postgres import control, replication
 from haop.clients.postgres.connection import connected
 from haop.core.engines.nodes import await_final_record
 from haop.core.engines.patroni import dynamic_configuration
-from haop.core.engines.patroni.control import PatroniNodes
+from haop.core.engines.patroni.control import LEADER_ROLES, PatroniNodes
 from haop.core.engines.patroni.converge import Converging
 from haop.core.engines.patroni.services import standby_of
 from haop.core.project import moved
@@ -114,7 +114,7 @@ def take_over(nodes: PatroniNodes, last: Lsn, progress: Progress) -> None:
 
 def _leader(nodes: PatroniNodes) -> str | None:
     roles = nodes.members(nodes.any_member())
-    return next((name for name, role in roles.items() if role in {"standby_leader", "leader"}), None)
+    return next((name for name, role in roles.items() if role in LEADER_ROLES), None)
 
 
 def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:

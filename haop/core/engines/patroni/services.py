@@ -132,10 +132,10 @@ def _node(
         secrets.own_roles,
     )
     settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
-    # After a strict bootstrap Patroni 4.1 writes the invalid "ANY None (*)". `haop up` turns the mode on afterwards.
+    # A new cluster has no standby that could confirm its first commits. `haop up` turns the strict mode on later.
     settings["bootstrap"]["dcs"] |= standby_of(source) if source else {"synchronous_mode_strict": False}
     if spec.sync_strict and not source:
-        # With a slot, pg_basebackup reports a flush position, and "*" lets it confirm commits. The node's own slot
+        # With a slot, pg_basebackup reports a flush position, and so could confirm commits. The node's own slot
         # keeps the WAL meanwhile; the primary of another cluster has none for it.
         settings["postgresql"]["basebackup"].append("no-slot")
     if not (new or source):
