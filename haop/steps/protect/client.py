@@ -14,7 +14,7 @@ from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import run_inside, translate_errors
 from haop.core.project import Project
 from haop.core.state.records.rename import RENAME, present_name
-from haop.errors import HaopError, Refused
+from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE, ContainerSpec
 from haop.model.service import Endpoint
@@ -96,16 +96,18 @@ class ContainerClient:
         self.container = self.docker.find(reference)
         self._admin_password = admin_password
 
-    def sql(self, script: str, **variables: str) -> str:
-        """Run a script that is safe to repeat as a superuser, and return its output."""
+    def sql(self, script: str, seconds: int | None = None, /, **variables: str) -> str:
+        """Run a script that is safe to repeat as a superuser, and return its output. It may be silent for `seconds`."""
         try:
-            return self.docker.sql(self.container, script, _SESSION | variables)
+            return self.docker.sql(self.container, script, _SESSION | variables, seconds)
+        except DeadlineExceeded:  # Another login would only wait as long again.
+            raise
         except HaopError:
             # The socket may ask for a password, and POSTGRES_PASSWORD be outdated.
             with suppress(HaopError):  # the first error follows
                 if self._admin_password:
                     login = {"HAOP_LOGIN": ADMIN, "HAOP_PASSWORD": self._admin_password}
-                    return self.docker.sql(self.container, script, _SESSION | login | variables)
+                    return self.docker.sql(self.container, script, _SESSION | login | variables, seconds)
             raise
 
     def shell(self, script: str, **variables: str) -> str:

@@ -29,6 +29,7 @@ from haop.steps.protect.records import ORIGIN, Verdict
 from haop.steps.protect.server import ProtectedServer, is_running
 
 _DATA_FOLDERS = ("base", "global", "pg_wal", "pg_xact", "pg_tblspc")
+_SESSION_SECONDS = 5  # The status of a server that hangs waits so long.
 
 
 class ContainerRuntime(ComposeRuntime):
@@ -102,7 +103,7 @@ class ContainerRuntime(ComposeRuntime):
     def answers_by_second_route(self, name: str) -> bool:
         """Return whether the server accepts a session from within its container, and listens for others."""
         return not self.server.examine().has_other_data and bool(
-            self.server.client().sql("SHOW listen_addresses").strip()
+            self.server.client().sql("SHOW listen_addresses", _SESSION_SECONDS).strip()
         )
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:

@@ -11,7 +11,7 @@ from haop.system.waiting import wait_until
 from tests.conftest import require_compose
 from tests.core.compose.stacks import docker
 from tests.monitoring.receiver import Receiver
-from tests.steps.protect.stack import protected
+from tests.steps.protect.stack import HAOP, protected
 from tests.steps.protect.wal_receiver import signal_receiver
 
 pytestmark = pytest.mark.timeout(600)
@@ -130,3 +130,11 @@ def test_corrected_clock_stops_no_backup_and_time_target_names_the_candidates(sh
     assert "clock was set back" in shop.haop(
         "restore", "table", "--sql-only", "orders", "--to-time", datetime.now(UTC).isoformat(), "--yes", code=2
     )
+
+
+def test_status_of_a_database_that_hangs_ends_with_its_verdict(shop):
+    shop.docker("kill", "--signal", "STOP", shop.container)
+    try:
+        assert "has no usable server" in shop.run("timeout", "60", *HAOP, "status", code=4).stdout
+    finally:
+        shop.docker("kill", "--signal", "CONT", shop.container)
