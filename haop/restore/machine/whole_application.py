@@ -122,9 +122,17 @@ class ApplicationStart:
     """Starts the restored application, if `starts` says so and it fits the restored database and files."""
 
     def __init__(
-        self, files: FileRestore, begun: StoreRestore, checks: Preflight, operator: Operator, *, starts: bool
+        self,
+        project: Project,
+        files: FileRestore,
+        begun: StoreRestore,
+        checks: Preflight,
+        operator: Operator,
+        *,
+        starts: bool,
     ) -> None:
         self._begun = begun
+        self._origin = ORIGIN.read_if_intact(project) if project.spec.container else None
         self._files, self._checks, self._operator, self._starts = files, checks, operator, starts
         self._is_started = False  # a second start would repeat its jobs, such as a migration
 
@@ -133,16 +141,26 @@ class ApplicationStart:
         """The restored files, for the outcome."""
         return f"the application's files of {moment(self._files.stored.chosen.snapshot.began)}"
 
-    def create_database(self, project: Project) -> None:
+    def _stack(self, project: Project) -> Stack | None:
+        """Return the stack with this machine's folder, and the Compose files of the snapshot's deployment.
+
+        The record of a protected container first has the lost machine's folder, and then only the database's files.
+        """
+        stack, container = stack_of(project), project.spec.container
+        if stack and self._origin and container and not container.name:
+            return replace(stack, project=ComposeProject(**self._origin.project))
+        return stack
+
+    def create_database(self) -> None:
         """Create the container of a protected database from the record. Without that, Compose creates it."""
-        if project.spec.container and (origin := ORIGIN.read_if_intact(project)):
+        if origin := self._origin:
             compose = ComposeProject(**origin.project)
             create_containers(self._files, compose, [origin.service], self._checks, self._operator)
 
     def create_containers(self, project: Project) -> None:
         """Create the other containers, so that they get their anonymous volumes whoever starts them."""
         manifest = self._files.stored.manifest
-        if application := stack_of(project):
+        if application := self._stack(project):
             services = manifest.images.keys() - {*manifest.databases}
             create_containers(self._files, application.project, services, self._checks, self._operator)
 
@@ -154,7 +172,7 @@ class ApplicationStart:
 
     def early(self, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
-        if not self._fits() or not (application := stack_of(cluster.project)):
+        if not self._fits() or not (application := self._stack(cluster.project)):
             return
         if self._starts:
             with suppress(HaopError):  # `finish` tries it again, and reports the error
@@ -186,7 +204,7 @@ class ApplicationStart:
             checks.missing(doubt)
         if not doubts:  # else a mount may lack files that were never restored
             file_backup.continue_from(cluster.project, files.stored.manifest, files.stored.chosen.snapshot.ended)
-        if not (application := stack_of(cluster.project)):
+        if not (application := self._stack(cluster.project)):
             checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             checks.missing(f"{done}, but the store does not say how the application connects")
             return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
