@@ -240,17 +240,23 @@ def test_with_sync_commits_that_patronictl_failover_discards_are_lost(sync):
     start(sync, confirming)
 
 
-def test_with_sync_commits_that_only_a_failed_standby_had_confirmed_are_lost(sync):
+def test_with_sync_commits_that_only_a_failed_standby_had_confirmed_are_kept(sync):
+    """The standby that lags is not promoted alone, although it is the last one that the primary has waited for."""
     old, lagging, confirming = names(sync)
     withhold_wal(sync, lagging)
-    support.sql(sync, old, COMMIT)
+    support.sql(sync, old, "INSERT INTO t VALUES (-1)")
     sync.runtime.kill(confirming)
-    await_synchronous(sync, lagging)
-    fail_over(sync, old)
-    start(sync, confirming)
-    (message,) = lost(sync)
-    assert f"{confirming} had received them as a standby" in message
+    waits_for_lagging = f"SELECT WHERE current_setting('synchronous_standby_names') = 'ANY 1 ({lagging})'"
+    until(partial(support.sql, sync, old, waits_for_lagging), "Patroni to miss the standby")
+    sync.runtime.kill(old)
+    until(lambda: not survey.read(sync.engine).leader, "the end of the lease")
+    sync.engine.wake_ha_loop(lagging)
+    assert survey.read(sync.engine).last_leader.synchronous == {lagging, confirming}
+    sync.runtime.start(sync.services()[confirming])
+    fail_over(sync)
+    assert support.sql(sync, support.primary_of(sync), "SELECT n FROM t WHERE n < 0") == [(-1,)]
     start(sync, old)
+    assert lost(sync) == []
 
 
 def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, shop):
