@@ -19,7 +19,8 @@ from haop.machine.records import HOME, INDEXED, RECOVERY_FILE, Indexed, Machine
 from haop.system.clock import SYSTEM_CLOCK
 
 _FORMAT = 1
-_HEADER = """# The recovery file of a whole machine, written by haop. Keep it secret, and not only on that machine.
+_HEADER = """# The recovery file of a whole machine, written by haop.
+# Keep it secret, and not only on that machine.
 # After the loss of that machine, run this on a new one, in any folder:
 #
 #   haop restore machine {file} --production

@@ -16,8 +16,9 @@ from haop.system.clock import SYSTEM_CLOCK
 _MOST_BYTES = 2**20
 _ASSIGNMENT = re.compile(r"""OFFSITE_[A-Z_]+=(?:'[^']*'|"(?:\\.|[^"\\])*"|\S*)""")
 _FLAT_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z ]+-----)(\s*)")
-_HEADER = """# The recovery file of {name}, written by haop. Keep it secret, and not only on the database's machine.
-# After the loss of that machine, put this file into the application's folder, or into an empty one, and run:
+_HEADER = """# The recovery file of {name}, written by haop.
+# Keep it secret, and not only on the database's machine. After the loss of that
+# machine, put this file into the application's folder or an empty one, and run:
 #
 #   haop restore machine {file}
 #
