@@ -118,6 +118,7 @@ def test_up_names_the_missing_folder_of_the_backups(site):
 def test_up_refuses_initdb_if_cluster_had_data(site):
     site.ok("down")
     for node, host in site.nodes.items():
+        run(("docker", "-H", site.hosts[host].engine, "rm", "--force", f"{site.name}-keeper"))  # as the manual says
         site.delete(host, node)
         site.delete(host, f"etcd-{host}")
     assert "has had a database, but no node has its data" in site.refused("up")

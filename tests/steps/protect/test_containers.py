@@ -128,7 +128,7 @@ def test_rules_outside_the_volumes_return_after_a_recreation_and_the_plan_names_
 
         shop.haop("protect", "--undo", "--yes")
         assert shop.protect("--dry-run", "--json")["mounts_without_backup"] == ["/etc/keys"]
-        assert "no backup has /etc/keys" in shop.protect("--dry-run")
+        assert "only the snapshots of the files save /etc/keys" in shop.protect("--dry-run")
 
 
 def test_server_that_demands_tls_demands_it_of_haop_too(tmp_path, monkeypatch):

@@ -162,6 +162,7 @@ def test_repository_on_the_disk_of_the_database_leaves_a_reserve(folder):
             shop.sql(noise, noise, "CHECKPOINT")
         assert "kept free for the database" in shop.docker("logs", shop.backup)
         assert "kept free for the database" in shop.haop("backup", "--full", code=1)
-        assert shutil.disk_usage(disk).free > total // 20
+        # A tenth stays free, of which the WAL that waits may take a quarter, in whole segments.
+        assert shutil.disk_usage(disk).free > total // 10 * 3 // 4 - 16 * 2**20
         assert shop.write() == 1001
         assert "backup-disk-full" in shop.problems(3)
