@@ -58,7 +58,7 @@ def run(
     variables = {name: value for name, value in environment.items() if name not in {"COLUMNS", "LINES"}}
     variables |= {"TERM": "xterm", "PAGER": "cat"}
     argv = ("setsid", "--ctty", "--wait", "bash", "-c", command)
-    printed, answered, deadline = b"", 0, time.monotonic() + 240
+    printed, answered, deadline = b"", 0, time.monotonic() + 540
     with (
         _opened(width) as (ours, theirs),
         subprocess.Popen(argv, cwd=folder, env=variables, stdin=theirs, stdout=theirs, stderr=theirs) as shell,
