@@ -2,7 +2,6 @@
 
 import os
 import re
-import sys
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,8 @@ import pytest
 from tests import terminal
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.bridge import docker_bridge
-from tests.cli.pages import ROOT, containers_of, environment_with
+from tests.cli.installed import from_each_source, install
+from tests.cli.pages import ROOT, containers_of
 from tests.cli.shown_screens import ANSWERS, SCREEN, missing
 from tests.conftest import require_compose
 from tests.steps.protect.stack import Stack
@@ -23,12 +23,15 @@ COPIED = "haop undo"
 
 @pytest.mark.usefixtures("default_timings")
 @pytest.mark.timeout(900)
-def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
+@from_each_source
+def test_tutorial_undoes_a_mistake_and_survives_the_machine(source, folder):
     require_compose()
     assert not containers_of("bookshop"), "a stack with the tutorial's name is on this machine already"
+    environment = install(source, folder, "compose")
     with Store(docker_bridge()).running() as store:
+        key = {"OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY, "OFFSITE_ENDPOINT": store.url}
         try:
-            screens = run(folder, {"OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY, "OFFSITE_ENDPOINT": store.url})
+            screens = run(folder, environment, key)
             assert not containers_of("bookshop") + containers_of("bookshop-ha")
         finally:
             remove(folder)
@@ -77,10 +80,10 @@ def assert_first_screen(screen):
     assert sorted(steps) == sorted(set(steps))
 
 
-def run(folder, key):
+def run(folder, environment, key):
     """Return each command, with the screen that the page shows and the real screen."""
     assert re.findall(r"export (\w+)=", block("sh")) == [*key]
-    environment, screens, screen = environment_with(Path(sys.executable).parent, "compose"), [], ""
+    screens, screen = [], ""
     for printed, shown in SCREEN.findall(PAGE):
         command = printed.replace("my-backups", BUCKET)
         if command.startswith(COPIED):
