@@ -127,9 +127,7 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
     cluster, begun = _open_project(chosen)
     application = None
     if chosen.files:
-        application = ApplicationStart(
-            cluster.project, chosen.files, begun, checks, operator, starts=answers.starts_application
-        )
+        application = ApplicationStart(chosen.files, begun, checks, operator, starts=answers.starts_application)
     with (
         command_lock.held(cluster.project, cluster.engine, "restore", replacing=True),
         on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"),
@@ -141,7 +139,7 @@ def restore(chosen: Chosen, checks: Preflight, operator: Operator) -> Restored:
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             if application:
-                application.create_database()
+                application.create_database(cluster.project)
             data = _activate_database(cluster, chosen, begun, checks, operator, skips_ids=answers.skips_ids)
             if chosen.files and application:
                 chosen.files.fit_to_database(data.recovery, checks, operator)

@@ -1,5 +1,6 @@
 """Writes the project of a lost machine, and opens it again when the restore is repeated."""
 
+from dataclasses import asdict
 from pathlib import Path
 
 from haop.application import compose_project
@@ -53,6 +54,7 @@ def write(planned: Plan, *, is_production: bool) -> None:
         digest=applied.digest(stored.files),
         is_new_cluster=not (stored.files or stored.of_hosts),
         next_step=application.next_step if application else "",
+        compose_project=asdict(application.found.project) if application else None,
         snapshot=planned.snapshot,
         doubts=tuple(planned.doubts),
     )

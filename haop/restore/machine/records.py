@@ -1,6 +1,7 @@
 """What `haop restore machine URL` stores."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from haop.core.state.record import Deleted, Location, Record
 
@@ -13,6 +14,7 @@ class StoreRestore:
     digest: str  # of the stored files from which the project was written; empty until then
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
+    compose_project: dict[str, Any] | None = None  # of the application, with this machine's paths
     snapshot: str = ""  # from which the application's files were restored
     target: str = ""  # to which the files were restored, until the project is written
     loaded: tuple[str, ...] = ()  # the snapshot's paths of the mounts whose dumps are loaded

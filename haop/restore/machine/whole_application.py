@@ -122,17 +122,9 @@ class ApplicationStart:
     """Starts the restored application, if `starts` says so and it fits the restored database and files."""
 
     def __init__(
-        self,
-        project: Project,
-        files: FileRestore,
-        begun: StoreRestore,
-        checks: Preflight,
-        operator: Operator,
-        *,
-        starts: bool,
+        self, files: FileRestore, begun: StoreRestore, checks: Preflight, operator: Operator, *, starts: bool
     ) -> None:
         self._begun = begun
-        self._origin = ORIGIN.read_if_intact(project) if project.spec.container else None
         self._files, self._checks, self._operator, self._starts = files, checks, operator, starts
         self._is_started = False  # a second start would repeat its jobs, such as a migration
 
@@ -147,13 +139,13 @@ class ApplicationStart:
         The record of a protected container first has the lost machine's folder, and then only the database's files.
         """
         stack, container = stack_of(project), project.spec.container
-        if stack and self._origin and container and not container.name:
-            return replace(stack, project=ComposeProject(**self._origin.project))
+        if stack and self._begun.compose_project and container and not container.name:
+            return replace(stack, project=ComposeProject(**self._begun.compose_project))
         return stack
 
-    def create_database(self) -> None:
+    def create_database(self, project: Project) -> None:
         """Create the container of a protected database from the record. Without that, Compose creates it."""
-        if origin := self._origin:
+        if project.spec.container and (origin := ORIGIN.read_if_intact(project)):
             compose = ComposeProject(**origin.project)
             create_containers(self._files, compose, [origin.service], self._checks, self._operator)
 
