@@ -17,6 +17,7 @@ from haop.diagnostics.inventory import projects, workers
 from haop.diagnostics.inventory.discovery import Trace
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
 from haop.machine.findings import stopped_for_move
+from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import UNKNOWN_LIMIT, Reach, RestoreLimit, RestoreLimits
@@ -93,6 +94,7 @@ def rows_of(listed, capsys):
         (Step.PROTECTED, RestoreLimits(RestoreLimit(Reach.NOTHING), None), "no backup none"),
         (Step.HOSTS, RestoreLimits(UNKNOWN_LIMIT, None), "running unknown"),
         (Step.FOLLOWER, None, "following –"),
+        (Step.FILES, RestoreLimits(RestoreLimit(Reach.NOTHING), WIDEST.restorable.offsite), "healthy –"),
     ],
 )
 def test_project_is_healthy_only_if_a_backup_can_restore_it(step, restorable, cells, capsys):
@@ -110,6 +112,11 @@ def test_store_of_a_machine_that_is_stopped_for_a_move_is_not_denied(capsys):
     assert "/srv/shop protected stopped 59 min ago no yes" in rows_of(listed, capsys)
     moved = replace(listed, machine=replace(MACHINE, findings=[stopped_for_move()]))
     assert "/srv/shop protected stopped 59 min ago 59 min ago yes" in rows_of(moved, capsys)
+
+    failed = Finding(code="offsite-drill-failed", severity=Severity.ERROR, message="3 packs are missing")
+    rows = rows_of(replace(moved, projects=[replace(project, findings=[failed])]), capsys)
+    assert "/srv/shop protected stopped 59 min ago no yes" in rows
+    assert "3 packs are missing" in " ".join(rows)
 
 
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")  # other tests have left threads

@@ -70,6 +70,15 @@ def of_drill(drill: OffsiteDrill | Gap | None, digest: str, seconds: float | Non
     return OffsiteVerdict(answer=OffsiteAnswer.NOT_YET_PROVED, why=why, next_step=_DRILL, lag_seconds=seconds)
 
 
+def after_stop(findings: Sequence[Finding]) -> OffsiteVerdict | None:
+    """Return "no" if the store is known to be faulty, for a stack whose backups were stopped on purpose."""
+    for finding in findings:
+        if finding.code in {_DRILL_FAILED, "file-backup-damaged", "file-backup-unsaved"}:
+            why, next_step = _of(finding)
+            return OffsiteVerdict(answer=OffsiteAnswer.NO, why=why, next_step=next_step)
+    return None
+
+
 def obstacles_of_files(findings: Sequence[Finding], files_at: datetime | None) -> Iterator[Obstacle]:
     """Yield why the snapshots would not bring back the application's files."""
     yield from (_of(each) for code in _OF_FILES for each in findings if each.code == code)

@@ -10,6 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
+from haop.backup.store.verdict import after_stop
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.cli.output.status import (
@@ -27,7 +28,7 @@ from haop.diagnostics.inventory.survey import Inventory
 from haop.diagnostics.inventory.whole_machine import MachineSummary
 from haop.model.finding import Severity
 from haop.model.health import Health
-from haop.model.offsite_verdict import OffsiteAnswer
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import Reach, RestoreLimit
 from haop.model.text import elapsed, one_line
 
@@ -91,8 +92,9 @@ def _project_document(project: ProjectSummary) -> dict[str, Any]:
 
 def _parts(inventory: Inventory) -> Iterator[Part]:
     if stopped := inventory.machine and inventory.machine.stopped_for_move:  # That explains all else.
-        # A store's verdict is "no" only because the move has stopped the backups.
-        yield _Projects([replace(project, offsite=None) for project in inventory.projects], inventory.at)
+        projects = [replace(project, offsite=after_stop(project.findings)) for project in inventory.projects]
+        yield _Projects(projects, inventory.at)
+        yield from (_store_line(project.name, project.offsite) for project in projects if project.offsite)
         yield styled(finding_text(stopped))
         return
     if inventory.projects:
@@ -102,7 +104,7 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
     for project in inventory.projects:
         yield from (styled(_remark(project.name, each)) for each in _problems(project))
         if project.offsite and not (inventory.machine and project.offsite.answer is not OffsiteAnswer.NO):
-            yield styled(Text.assemble((f"{one_line(project.name)}: ", "bold"), verdict_text(project.offsite)))
+            yield _store_line(project.name, project.offsite)
     if any(each.needs_up for each in inventory.projects):
         command = "haop up --all" if inventory.machine else "haop -C FOLDER up"
         yield f"to bring a project up to this version of haop: {command}"
@@ -117,6 +119,10 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
         yield from (styled(line) for each in inventory.unprotected for line in _container_lines(each))
     if not inventory.machine and (inventory.unprotected or not inventory.projects):
         yield "to protect every stack of this machine, also those without PostgreSQL: haop protect --all"
+
+
+def _store_line(name: str, verdict: OffsiteVerdict) -> Part:
+    return styled(Text.assemble((f"{one_line(name)}: ", "bold"), verdict_text(verdict)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +160,8 @@ def _end_of(path: str, width: int) -> str:
 def _cells(project: ProjectSummary, now: datetime) -> tuple[Text, ...]:
     if limits := project.restorable:
         here, offsite = _age(limits.here, now), _age(limits.offsite, now)
+        if project.step is Step.FILES and limits.offsite:  # Its snapshots go only to the store.
+            here = Text("–")
         if project.offsite and project.offsite.answer is OffsiteAnswer.NO:  # a line below the table has the reason
             offsite = Text("no", "red")
     elif project.step is Step.FOLLOWER:  # its source takes the backups

@@ -74,18 +74,15 @@ def examine(machine: Machine) -> Iterator[MachineSummary]:
         try:
             problems, at = stack.findings(found.containers if found else ()), stack.status.read().snapshot_at
             is_healthy = at and all(problem.severity is Severity.INFO for problem in problems)
-            limit = (
-                RestoreLimit(Reach.POINT_IN_TIME, datetime.fromtimestamp(at, UTC))
-                if at
-                else RestoreLimit(Reach.NOTHING)
-            )
+            nothing = RestoreLimit(Reach.NOTHING)
+            limit = RestoreLimit(Reach.POINT_IN_TIME, datetime.fromtimestamp(at, UTC)) if at else nothing
             stacks.append(
                 replace(
                     summary,
                     error=None,
                     health=Health.HEALTHY if is_healthy else Health.DEGRADED,
                     is_stopped=not (found and found.runs),
-                    restorable=RestoreLimits(here=limit, offsite=limit if member.store else None),
+                    restorable=RestoreLimits(nothing, limit) if member.store else RestoreLimits(limit, None),
                     offsite=stack.verdict(problems),
                     findings=tuple(problems),
                 )
