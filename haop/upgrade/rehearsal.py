@@ -176,7 +176,7 @@ def _dependents(old: Cluster, target: Target, progress: Progress) -> list[Depend
 def _remedy(conversion: Conversion, error: StepFailed) -> str:
     version, primary = conversion.target.programs.postgres, observe_after_stall(conversion.old.engine.observe).primary
     if not primary or primary.name != conversion.node:
-        return "the primary has changed meanwhile: repeat it once haop status is healthy"
+        return "the primary has changed meanwhile: repeat it once haop status shows no problem"
     # A minor release may store something that only later minor releases of the next versions can restore.
     is_of_restore = isinstance(error, RestoreFailed)
     fix = f"use the newest minor release of PostgreSQL {version}" if is_of_restore else "correct that"

@@ -16,7 +16,7 @@ import typer.main
 from haop.cli.app import app
 from haop.clients.postgres.binaries import Installation, installation
 from haop.core.cluster import Cluster
-from haop.core.project import load
+from haop.core.project import load, lost_folders
 from haop.core.runtimes.local import preflight
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.system.waiting import wait_until
@@ -95,6 +95,15 @@ def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[
 def test_folder_of_a_plain_stack_leads_to_its_protection(refused: Refusals, folder: Path) -> None:
     (folder / "compose.yaml").write_text("services: {}\n")
     assert refused("status", says=()).endswith("\nhint:  to back this stack up: haop protect\n")
+
+
+@pytest.mark.quick
+def test_cluster_beside_a_compose_file_has_not_lost_its_folder(refused: Refusals, folder: Path, monkeypatch) -> None:
+    (folder / "compose.yaml").write_text("services: {}\n")
+    support.make_project(folder / "shop")
+    started = lost_folders.KnownCluster("shop", folder / "shop", is_protected=False)
+    monkeypatch.setattr(lost_folders, "clusters_of", lambda _: [started])
+    refused("status", says=("change to the project's folder: cd ",))
 
 
 @pytest.mark.quick

@@ -43,6 +43,9 @@ _LOG = logging.getLogger(__name__)
 
 _SPARE_SECONDS = 10.0  # a session that was idle for longer may have lost its server unnoticed
 
+# The SQLSTATEs for a lack of resources, a timeout or a shutdown, a lock that is held, and a standby.
+_OF_THE_SERVER = ("53", "57", "55P03", "25006")
+
 
 class Unanswered(ConnectionFailed):
     """The server did not answer, or answered with an error; with the kind of failure."""
@@ -75,7 +78,7 @@ def statement_failure(error: psycopg.Error) -> Unanswered:
     if code is None:
         return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why, had_session=True)
     failure = Unanswered(classify_sqlstate(code), why, code, had_session=True)
-    if failure.kind is NoAnswer.BROKEN:  # The server works, so its status would show nothing.
+    if not code.startswith(_OF_THE_SERVER):  # The server works, so its status would show nothing.
         failure.hint = "remove that cause, then repeat the command"
     return failure
 

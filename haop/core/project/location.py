@@ -69,7 +69,9 @@ def find(start: Path) -> Path:
             hint=f"write them again: {'; '.join(commands)}",
         )
     hint = "to see this machine's projects and their folders: haop list"
-    if _has_compose_file(start):
+    if intact := next((cluster.root for cluster in clusters if is_project(cluster.root)), None):
+        hint = f"change to the project's folder: cd {shlex.quote(str(intact))}"
+    elif _has_compose_file(start):
         repair = Hint("its adopted database has lost haop's folder; to write it again: haop adopt SERVICE", "adopt")
         hint = repair if clusters else "to back this stack up: haop protect"
     elif application := next(filter(adopted_projects, filter(_has_compose_file, start.parents)), None):

@@ -481,9 +481,11 @@ class OldContainerClient:
                 self._client, container, ["sh", "-c", script], user=user, variables=variables, seconds=seconds
             )
         if done.code:
-            last = done.err.strip().splitlines()[-2:]
-            output = " / ".join(last) or f"exit code {done.code}"
-            raise HaopError(f"the database does not answer: {output}", output=output)
+            _, refusal, reason = done.err.rpartition("ERROR:")  # Its detail and its hint follow.
+            lines = f"{refusal}{reason}".splitlines() if refusal else done.err.strip().splitlines()[-2:]
+            output = " / ".join(lines) or f"exit code {done.code}"
+            outcome = "has refused a statement" if refusal else "does not answer"
+            raise HaopError(f"the database {outcome}: {output}", output=output)
         return done.out
 
     def _variables_from_files(self, container: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -18,7 +18,7 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
         return
     has_backups = "backup" in spec.sidecars
     alerts_fail = any(finding.code == "nobody-told" for finding in assessment.findings)
-    yield f"adopted: the cluster {spec.name} is healthy"
+    yield f"adopted: the cluster {spec.name} is running"
     yield "protected against:"
     yield "  - a crash or a hang of PostgreSQL: automatic failover to a standby"
     if has_backups:

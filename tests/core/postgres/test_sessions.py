@@ -103,3 +103,10 @@ def test_error_of_a_statement_has_the_hint_of_postgres_and_blames_no_server(shar
         session.execute("DO $$ BEGIN RAISE 'no room' USING HINT = 'Raise the timeout.'; END $$")
     assert failure.value.message == "no room (PostgreSQL advises: Raise the timeout.)"
     assert failure.value.hint == "remove that cause, then repeat the command"
+
+
+@pytest.mark.parametrize("code", ["53100", "57014", "55P03", "25006"])
+def test_statement_that_fails_for_the_servers_state_points_to_the_status(shared: Cluster, code: str) -> None:
+    with pytest.raises(connection.Unanswered) as failure, shared.connected("db1") as session:
+        session.execute(f"DO $$ BEGIN RAISE SQLSTATE '{code}'; END $$")
+    assert failure.value.hint is None  # The command line then names `haop status`.

@@ -125,13 +125,12 @@ class Election:
             )
         if survey.read(nodes).system or deployment.read(nodes.project).has_database or removed_nodes(nodes):
             where = f"; the host of {' and '.join(surveyed.silent)} does not answer" if surveyed.silent else ""
+            way_out: str = Hint("haop restore cluster", "restore")
+            if not nodes.spec.has_archive:
+                way_out = Hint("haop down --volumes, then haop up for an empty database", "up")
             raise Refused(
                 f"this cluster has had a database, but no node has its data{where}",
-                hint=Hint(
-                    "start the hosts that have them, and list them in haop.toml; "
-                    "if they are lost: haop restore cluster",
-                    "restore",
-                ),
+                hint="start the hosts that have them, and list them in haop.toml; if they are lost: " + way_out,
             )
         if surveyed.silent and not (self._accept_loss and surveyed.blank):
             raise Refused(
