@@ -1,10 +1,12 @@
 """Runs commands of `backup.sh` and `offsite.sh`, the scripts of the services `backup` and `offsite`."""
 
+import os
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Self
 
 from haop.backup import repository
@@ -15,7 +17,7 @@ from haop.backup.store_hint import store_hint
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import prepare_machine
 from haop.core.operations.apply import apply
-from haop.core.project import applied, locks, migration
+from haop.core.project import Project, applied, guard_hold, locks, migration
 from haop.errors import HaopError, Refused
 from haop.model.health import SILENT_HOST, not_mounted_finding
 from haop.model.hint import Hint, only_up
@@ -178,8 +180,9 @@ class BackupService:
 def started(cluster: Cluster, name: str) -> Iterator[None]:
     """Run the named backup or offsite service during the block, even if the cluster is down.
 
-    A service that was stopped is stopped again afterwards.
+    A service that was stopped is stopped again afterwards, unless the cluster was started meanwhile.
     """
+    began = datetime.now(UTC)
     if (before := cluster.runtime.state(name)).state is State.RUNNING:
         yield
         return
@@ -197,8 +200,18 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     try:
         yield
     finally:
-        if not (before.has_failed or before.is_restarting):  # after a stop it would not return by itself
+        would_return = before.has_failed or before.is_restarting  # After a stop it would not do so by itself.
+        if not (would_return or _has_start_since(cluster.project, began)):
             cluster.runtime.stop(name)
+
+
+def _has_start_since(project: Project, time: datetime) -> bool:
+    """Return whether `haop up` or the guard is at work, or has started the cluster. Both skip a service that runs."""
+    holders = filter(None, (locks.command_record(project), guard_hold.holder(project)))
+    if any(holder["pid"] != os.getpid() and holder.get("command") != "down" for holder in holders):
+        return True
+    later = takewhile(lambda event: event.at >= time, project.newest_events())
+    return any(event.action in {"up", "guard start with stack"} for event in later)
 
 
 def _is_created(cluster: Cluster, name: str) -> bool:

@@ -9,7 +9,7 @@ import pytest
 
 from haop.backup import commands as backup
 from haop.backup.choice import Target
-from haop.backup.service import BackupService
+from haop.backup.service import BackupService, started
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.operations.up import up
@@ -166,6 +166,15 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     take_backup(shop)
     assert restored_rows(shop, Target()) == rows(shop)
     assert 400 not in rows(shop)
+
+
+def test_reading_command_stops_the_service_again_unless_the_cluster_was_started_meanwhile(shop: Cluster) -> None:
+    shop.runtime.stop("backup")
+    backup.contents(shop)
+    assert shop.runtime.state("backup").state is not State.RUNNING
+    with started(shop, "backup"):
+        up(shop, Quiet())
+    assert shop.runtime.state("backup").state is State.RUNNING
 
 
 def test_a_repository_of_another_cluster_is_refused(runtime: str, shop: Cluster) -> None:
