@@ -90,7 +90,10 @@ def ends_of(title: str, jobs: Mapping[str, Job], operator: Operator) -> Iterator
                 for name in [name for name, child in running.items() if child.has_ended]:
                     child = running.pop(name)
                     operator.remark(f"  {name}: ended after {time.monotonic() - child.began:.0f} s")
-                    yield name, child.end()
+                    ended = child.end()
+                    if child.traceback:
+                        operator.caution("".join(child.traceback))
+                    yield name, ended
                 report("; ".join(f"{name}: {child.progress}" for name, child in running.items()))
         finally:
             for child in running.values():
@@ -103,6 +106,7 @@ class _Child:
     def __init__(self, job: Job) -> None:
         shared = {name: value for name, value in os.environ.items() if name not in {*VARIABLES, NOTIFY_URLS, HEARTBEAT}}
         self.began, self._lines, self._warnings, self._output = time.monotonic(), deque[str](maxlen=1), list[str](), ""
+        self.traceback = list[str]()  # The error of a bug refers to it.
         self._process = subprocess.Popen(
             (sys.executable, "-P", *job.arguments),
             stdin=subprocess.DEVNULL,
@@ -148,8 +152,10 @@ class _Child:
     def _read_errors(self) -> None:
         assert self._process.stderr
         with self._process.stderr as errors:
-            for line in filter(None, map(str.strip, errors)):
-                self._lines.append(line)
+            for printed in filter(str.strip, errors):
+                if self.traceback or printed.startswith("Traceback (most recent call last)"):
+                    self.traceback.append(printed)
+                self._lines.append(line := printed.strip())
                 if warning := _PASSED_ON.fullmatch(line):
                     self._warnings.append(warning[1])
 

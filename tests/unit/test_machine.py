@@ -1,6 +1,7 @@
 """Which stacks are members of a machine, in which order they return, and the queue of their large jobs."""
 
 import fcntl
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -8,7 +9,8 @@ import pytest
 
 from haop.backup import queue
 from haop.backup.files.manifest import Mount
-from haop.machine import members, restore_plan
+from haop.cli.dialogue import Terminal
+from haop.machine import children, members, restore_plan
 from haop.machine.discovery import Engine, FoundStack
 from haop.machine.records import Machine, Member, Step
 from haop.machine.restore_plan import BegunRestore, Progressed
@@ -117,3 +119,9 @@ def test_queue_has_one_turn_and_a_missing_queue_holds_nothing_up(tmp_path, monke
 @pytest.mark.parametrize("code", ["stack-unprotected", "stack-joined", "machine-index"])
 def test_owner_gets_a_message(code):
     assert catalogue.status_entries()[code].alerts
+
+
+def test_traceback_of_a_stack_is_shown(capsys):
+    job = children.Job(("-c", "import sys; print('a step', file=sys.stderr); missing"))
+    assert children.run_all("restore", {"shop": job}, Terminal())["shop"].code == 1
+    assert re.search(r"(?s)Traceback .*line 1.*NameError", capsys.readouterr().err)

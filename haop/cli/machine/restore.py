@@ -10,6 +10,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.options import become_owner, folder
 from haop.cli.output import machine as screens
 from haop.cli.output import show
+from haop.clients.postgres.sequences import SKIPPED
 from haop.errors import HaopError, Refused
 from haop.machine import discovery, guard_container, home, index, members, restore_plan
 from haop.machine import restore as steps
@@ -47,7 +48,10 @@ def restore(
         raise Refused(f"nothing can be restored: {reasons}", hint=hint)
     remarks = [] if request.only else [*restore_plan.remarks(stored)]
     last = f"start the applications, and go on with their backups in {members.root_of(stored.store)}"
-    lines = [*(plan.line() for plan in plans), *remarks, last if request.is_production else _REHEARSAL]
+    lines = [*(plan.line() for plan in plans), *remarks]
+    if request.skips_ids is None and any(plan.member.step is not Step.FILES for plan in plans):
+        lines.append(f"except after a planned move, {SKIPPED}; to decline: --no-skip-ids")
+    lines.append(last if request.is_production else _REHEARSAL)
     show(screens.plan(lines, is_last=request.dry_run), as_json)
     if request.dry_run:
         return
@@ -71,7 +75,7 @@ def restore(
     elif not options.is_production:
         remarks.append("to let this machine replace production, repeat this command with --production")
     elif options.is_whole:
-        remarks.append("this machine is taking its first backups; until they have ended, haop list says degraded")
+        remarks.append("this machine is taking its first backups; until they have ended, haop list reports a problem")
     show(screens.result(outcomes, remarks), as_json)
 
 

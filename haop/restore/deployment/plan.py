@@ -132,7 +132,8 @@ class Plan:
             if mount.is_data or mount.path in self.files.comparison.of_servers:
                 source = sources.data
             age = elapsed_seconds(max(0, int(self.destination.at - source.began)))
-            yield f"{mount.name}: from the snapshot of {shown_time(source.began)}, {age} before that moment"
+            name = "the Compose folder" if mount.name == "." else mount.name
+            yield f"{name}: from the snapshot of {shown_time(source.began)}, {age} before that moment"
         for what, paths in (
             ("put back code and settings", differing.code),
             ("remove later code", differing.new_code),
@@ -141,12 +142,12 @@ class Plan:
             ("replace other databases, and lose their later writes", differing.databases),
         ):
             if paths:
-                yield f"  {what}: {listed(manifest, paths)}"
+                yield f"{what}: {listed(manifest, paths)}"
         if keys := files.changed_keys(self.files, self.present):
-            yield f"  these keys of .env change: {', '.join(keys)}"
+            yield f"these keys of .env change: {', '.join(keys)}"
         yield from dict.fromkeys(f"  {line}" for path in differing.databases for line in dump_ages(manifest, path))
         if self.replaces_data:
-            yield "  uploads that are younger than their snapshot stay as they are now, also if they were converted"
+            yield "uploads that are younger than their snapshot stay as they are now, also if converted or deleted"
 
     def _of_procedure(self) -> Iterator[str]:
         yield "take a restore point with a snapshot first; the application stops only for the swap"

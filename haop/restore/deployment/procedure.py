@@ -14,6 +14,7 @@ from haop.application.nesting import is_in
 from haop.application.stack import service_of
 from haop.backup import commands
 from haop.backup.files import path_users
+from haop.backup.files.choice import moment as shown_time
 from haop.backup.files.commands import in_turn
 from haop.backup.files.task import Report
 from haop.backup.repository import History
@@ -344,6 +345,9 @@ def _stage_files(plan: Plan, checks: Preflight, operator: Operator) -> None:
     staged = plan.files.stage(operator, replaces_changed=plan.replaces_changed)
     if staged.changed and not plan.replaces_changed:
         checks.note(f"changed since, and left as they are: {listed(plan.destination.manifest, staged.changed)}")
+    if plan.replaces_data and any(mount.is_data for mount in plan.destination.manifest.mounts):
+        since = shown_time(plan.destination.sources.data.began)
+        checks.note(f"uploads since {since} stay as the later version has left them, also if it has deleted them")
     if keys := files.changed_keys(plan.files, plan.present):
         checks.note(f"these keys of .env have changed: {', '.join(keys)}")
 
