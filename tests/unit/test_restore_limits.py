@@ -47,6 +47,11 @@ def limits(*reports, has_store=True):
             (Reach.UNKNOWN, Reach.UNKNOWN),
             id="the clock was set back",
         ),
+        pytest.param(
+            f"current 1000.999;restorable {SECOND};copied 1000.999;elsewhere {SECOND}",
+            (1000, 1000),
+            id="BusyBox rounds its time up",
+        ),
         pytest.param(f"{HERE};conflict another cluster", (Reach.UNKNOWN, Reach.UNKNOWN), id="second writer"),
     ],
 )

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 from haop.backup import limits
 from haop.backup.config import Archive, Offsite
@@ -18,7 +18,6 @@ from haop.model.restore_limits import Reach
 type Obstacle = tuple[str, str]  # why not, and the next step
 
 _DRILL = Hint("haop drill restore --offsite", "drill")
-_CLOCK_MARGIN = timedelta(minutes=1)  # the backup service's host may be ahead of this machine
 _DRILL_FAILED = "offsite-drill-failed"
 _ONLY_LOCAL = ("backup-disk", "backup-anew")
 _OF_FILES = (
@@ -113,7 +112,7 @@ def _of_database(report: Health | None, now: datetime) -> Iterator[Obstacle]:
         yield lacking(report), LOGS
     elif not (report.offsite_backup and report.offsite_synced_at):
         yield "the first backup and its WAL have not arrived in the offsite store", LOGS
-    elif (reach := limits.of_store(report, now + _CLOCK_MARGIN).reach) is Reach.GAP:
+    elif (reach := limits.of_store(report, now).reach) is Reach.GAP:
         yield "the WAL after the offsite store's newest backup has a gap", LOGS
     elif reach is not Reach.POINT_IN_TIME:
         yield "haop cannot tell how far the offsite store reaches", "haop backup list --offsite"
