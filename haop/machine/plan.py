@@ -61,6 +61,8 @@ class StackPlan:
             return f"left out: {self.left_out}"
         if self.found:
             store = "gets the machine's store" if self.gets_store else "joins with its backups as they are"
+            if not self.gets_store and self.found.store:
+                store += f", in {self.found.store[STORE]}"
             return f"{self.found.step} already; {store}" + f"; {size(self.bytes)} of files" * bool(self.bytes)
         if self.container:
             return f"continuous backups of PostgreSQL in {self.container}, and snapshots; {size(self.bytes)}"

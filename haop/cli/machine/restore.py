@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import typer
 
-from haop.backup.store.access import StoreAccess
+from haop.backup.store.access import STORE, StoreAccess
 from haop.backup.store.client import StoreClient
 from haop.cli.dialogue import Terminal
 from haop.cli.options import become_owner, folder
@@ -14,7 +14,7 @@ from haop.clients.postgres.sequences import SKIPPED
 from haop.errors import HaopError, Refused
 from haop.machine import discovery, guard_container, home, index, members, restore_plan
 from haop.machine import restore as steps
-from haop.machine.records import HOME, Step
+from haop.machine.records import HOME, Machine, Step
 from haop.machine.restore_plan import BEGUN, BegunRestore, StackRestore
 from haop.model.hint import Hint
 from haop.restore.request import MachineRequest
@@ -47,7 +47,7 @@ def restore(
         hint = Hint("for one path of a stack that runs here: haop restore file", "restore")
         raise Refused(f"nothing can be restored: {reasons}", hint=hint)
     remarks = [] if request.only else [*restore_plan.remarks(stored)]
-    last = f"start the applications, and go on with their backups in {members.root_of(stored.store)}"
+    last = f"start the applications, and go on with their backups in {', '.join(_stores(stored, plans))}"
     lines = [*(plan.line() for plan in plans), *remarks]
     if request.skips_ids is None and any(plan.member.step is not Step.FILES for plan in plans):
         lines.append(f"except after a planned move, {SKIPPED}; to decline: --no-skip-ids")
@@ -77,6 +77,13 @@ def restore(
     elif options.is_whole:
         remarks.append("this machine is taking its first backups; until they have ended, haop list reports a problem")
     show(screens.result(outcomes, remarks), as_json)
+
+
+def _stores(stored: Machine, plans: Sequence[StackRestore]) -> Iterator[str]:
+    """Yield the machine's store, and that of each stack which had its own when it joined."""
+    yield members.root_of(stored.store)
+    stores = (plan.member.store for plan in plans if not plan.obstacle)
+    yield from (store[STORE] for store in stores if not members.is_in_store(store, stored.store))
 
 
 def _options_of_database(ctx: typer.Context, request: MachineRequest, plans: Sequence[StackRestore]) -> Iterator[str]:

@@ -36,7 +36,7 @@ def open_loss(assessment: Assessment, plan: PromotionPlan, start_command: str | 
     if start_command:
         steps.append(f"start the application: {start_command}")
     steps.append("point your DNS name or load balancer at this machine")
-    steps.append("find out what your application must write again, then: haop acknowledge")
+    steps.append("find out what your application must write or upload again, then: haop acknowledge")
     is_peer_silent = any(each.code == "follower-silent" for each in findings)
     if is_peer_silent or plan.way not in {PromotionKind.PLANNED, PromotionKind.RESUME}:
         steps.append(f"on {plan.peer}, as soon as it runs: haop follow")

@@ -42,7 +42,7 @@ def test_accepted_loss_ends_with_the_success_and_what_remains(printed):
         LOST.message,
         "the cluster counts as degraded until all of this is done:",
         "  1. point your DNS name or load balancer at this machine",
-        "  2. find out what your application must write again, then: haop acknowledge",
+        "  2. find out what your application must write or upload again, then: haop acknowledge",
         "  3. on first, as soon as it runs: haop follow",
     ]
 
