@@ -202,7 +202,7 @@ def test_superuser_gets_its_own_objects_but_no_code_of_lesser_roles(shared: Clus
     assert re.findall("not restored: (.*)", printed) == [
         "columns of other tables: public.remarks.copy",
         "dependent views: public.grouped, public.mixed",
-        "foreign keys: \"o'dd",
+        f"foreign keys: {ODD} on public.{ODD}".replace("\n", "\\n"),
         "policies: everyone on public.orders, few on public.orders",
         "triggers: audit on public.orders",
     ]
