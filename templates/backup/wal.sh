@@ -122,6 +122,7 @@ save_lost_wal() {
     fi
     partial=$wal/$(segment_name "$timeline" "$(position "$written")").partial
     if [ -s "$partial" ]; then
+        compare_received || true  # A receiver that has ended early may have overwritten what only the earlier copy has.
         mkdir -p "$received" && cp "$partial" "$received/"
     fi
 }
@@ -132,6 +133,7 @@ compare_received() {
         now=$wal/${before##*/}
         if [ ! -f "$now" ]; then now=${now%.partial}; fi
         differs=$(cmp "$before" "$now" 2>/dev/null | sed 's/.*differ: [a-z]* \([0-9]*\),.*/\1/')
+        if [ -z "$differs" ] && is_recent "$before" 1; then continue; fi  # The receiver may not have got there yet.
         if [ "$differs" ] && ! is_zero "$before" "$((differs - 1))"; then
             if is_zero "$now" "$((differs - 1))"; then continue; fi  # not received again yet
             aside=$repository/abandoned/$(timestamp_ago 0)-lost

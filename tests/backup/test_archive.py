@@ -151,6 +151,7 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     shop.runtime.start(shop.services()[primary])
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
     write(shop, 400, 400)
+    support.sql(shop, primary, "SELECT pg_logical_emit_message(true, 'test', 'only the archive has this')")
     await_archived(shop)
     shop.runtime.kill(primary)
     before = {*repository(shop).glob("abandoned/*")}
@@ -159,10 +160,12 @@ def test_archive_keeps_wal_that_the_primary_lost(shop: Cluster) -> None:
     wait_until(lambda: shop.engine.observe().primary, deadline=60, waiting_for="the primary")
     write(shop, 401, 401)
     await_archived(shop)
-    (kept,) = wait_until(
-        lambda: {*repository(shop).glob("abandoned/*")} - before, deadline=60, waiting_for="the lost WAL to be kept"
-    )
-    assert any((400).to_bytes(4, "little") in decompressed(file) for file in kept.iterdir())
+
+    def is_kept() -> bool:
+        files = (file for file in repository(shop).glob("abandoned/*/*") if file.parent not in before)
+        return any(b"only the archive has this" in decompressed(file) for file in files)
+
+    wait_until(is_kept, deadline=60, pause=0.5, waiting_for="the lost WAL to be kept")
     take_backup(shop)
     assert restored_rows(shop, Target()) == rows(shop)
     assert 400 not in rows(shop)
