@@ -36,7 +36,8 @@ def test_monthly_backup_outlives_the_machine_and_then_expires(shop, store, haop)
     def monthly(listed):
         return [(each["id"], each["later_wal"]) for each in listed["backups"] if each["monthly"]]
 
-    keys = 'times = []\nkeep = "0s"\nminimum = 1\nkeep_monthly = 1\naccept_same_disk = true'
+    keys = 'times = []\nkeep = "0s"\nminimum = 1\naccept_same_disk = true'
+    config.write_text(config.read_text().replace("keep_monthly = 0", "keep_monthly = 1"))
     cluster = configure("times = []", keys)
     (first,) = (path.stem for path in home.glob("backups/*.info"))
     for number in (11, 12, 13):

@@ -92,8 +92,10 @@ def test_interrupted_restore_reports_which_data_are_in_place(shared: Cluster) ->
     checks, request = Preflight(Kind.CLUSTER, terminal), ClusterRequest(source=Source(), keeps_sequences=False)
     restoring = ClusterRestore(shared, plan(shared, request, checks, terminal), checks, InterruptAfterStart())
     assert restoring.interrupted == "nothing was changed"
-    with pytest.raises(KeyboardInterrupt):
-        restoring.run(lambda _: True)
+    with restoring.staged():
+        restoring.activate()
+        with pytest.raises(KeyboardInterrupt):
+            restoring.start(lambda _: True)
     assert restoring.interrupted.startswith("the restored data are in place")
     up(shared, Quiet())
     await_archived(shared)

@@ -43,23 +43,25 @@ def settings(stack):
     return tomllib.loads((stack.project / "haop.toml").read_text())
 
 
-def assert_returns(stack, store, monkeypatch, *, killed_at=None):
-    """Lose the machine, and restore it with only the recovery file; return the application's variables."""
+@contextmanager
+def after_loss(stack, store, monkeypatch):
+    """Lose the machine, and yield the stack in an empty folder with only the recovery file."""
     stack.repository = Path(settings(stack)["backup"]["repository"])
     remove(stack)
     export(monkeypatch)
     saved = stack.folder.rename(stack.folder.with_name("saved"))
     try:
         with Lost(stack, store, saved).new_folder(suffix="") as new:
-            if killed_at:
-                command = ["-C", str(new.folder), "restore", "machine", URL, "--line=original", "--production", "--yes"]
-                failure_points.interrupt(command, killed_at)
-            restore(new, "--production")
-            assert new.orders() == 1000
-            assert new.docker("exec", f"{new.name}-app-1", "cat", "/uploads/cover.png") == "a cover"
-            return new.docker("exec", f"{new.name}-app-1", "env")
+            yield new
     finally:
         stack.folder.mkdir(exist_ok=True)
+
+
+def assert_returns(stack, store, monkeypatch):
+    with after_loss(stack, store, monkeypatch) as new:
+        restore(new, "--production")
+        assert new.orders() == 1000
+        assert new.docker("exec", f"{new.name}-app-1", "cat", "/uploads/cover.png") == "a cover"
 
 
 def test_rows_and_uploads_return_and_the_owner_hears_of_failures(monkeypatch):
@@ -72,14 +74,16 @@ def test_rows_and_uploads_return_and_the_owner_hears_of_failures(monkeypatch):
         assert_returns(stack, store, monkeypatch)
 
 
-def test_repeated_restore_starts_the_application_with_the_compose_files_of_its_last_deployment(monkeypatch):
+def test_repeated_restore_knows_the_compose_files_of_the_last_deployment(monkeypatch):
     with shop_with_uploads(monkeypatch) as (stack, store):
         stack.haop("protect", "db", "--offsite", URL, "--yes")
         write(stack.folder / "release.yaml", "services: {app: {environment: {RELEASE: second}}}")
         stack.docker("compose", "--file=compose.yaml", "--file=release.yaml", "up", "--detach")
         stack.haop("backup")
-        killed_at = "before haop.restore.machine.whole_application.ApplicationStart.early"
-        assert "RELEASE=second" in assert_returns(stack, store, monkeypatch, killed_at=killed_at)
+        with after_loss(stack, store, monkeypatch) as new:
+            command = ["-C", str(new.folder), "restore", "machine", URL, "--line=original", "--yes"]
+            failure_points.interrupt(command, "before haop.restore.machine.whole_application.ApplicationStart.finish")
+            assert re.search(r"to start it: docker compose .*-f release\.yaml", " ".join(restore(new).split()))
 
 
 def test_project_of_the_last_release_gets_its_files_back_after_one_up(monkeypatch):
