@@ -107,7 +107,7 @@ def test_timer_takes_snapshots_into_the_store_and_shows_no_secret(files, store, 
     task = Task(
         stack=Stack(ComposeProject(**project, files=()), (Database("db"),)),
         repository=files.repository,
-        selection=Selection(manifest=manifest, private=(), omitted={}, known=(), closed={}, databases=()),
+        selection=Selection(manifest=manifest, private=(), omitted={}, known=(), closed={}),
         archive=Archive(repository="/of/another/host"),
         status=StatusStore(str(folder), (), ""),
         tags={},
