@@ -120,7 +120,9 @@ class Shell(Side):
         self._shell.stdin.write(f"{self.clock.seconds} {task}\n")
         error = self._shell.stdout.readline()
         assert error, (self.folder / "errors").read_text()
-        return error.strip(), re.findall(r"\] (\w+:  haop: .*)", (self.folder / "log").read_text())
+        logged = (self.folder / "log").read_text()
+        error, logged = (text.replace("lineage", "backup history") for text in (error, logged))  # Today's term.
+        return error.strip(), re.findall(r"\] (\w+:  haop: .*)", logged)
 
 
 class Python(Side):

@@ -104,12 +104,13 @@ def test_store_of_a_release_is_read_and_goes_on(pair, commit):
 
     pair.start()
     history.round()
-    again = [path for _, path in pair.writes if path.partition("~")[0] in before and "partial" not in path]
     # The release was killed. An archive without its .info may be incomplete, so its own shell would upload that again.
-    unfinished = [path for path in again if path.startswith("backups/") and f"{path.split('.')[0]}.info" not in before]
-    assert again == unfinished
+    written = [
+        path for _, path in pair.writes if not path.startswith("backups/") or f"{path.split('.')[0]}.info" in before
+    ]
+    assert [path for path in written if path.partition("~")[0] in before and "partial" not in path] == []
     if commit == LAST:
-        assert [path for _, path in pair.writes if not path.startswith("journal/")] == []
+        assert [path for path in written if not path.startswith("journal/")] == []
 
     for events in ((history.complete_segment, history.back_up), (history.expire, history.expire, history.wait_a_day)):
         for event in events:

@@ -164,7 +164,7 @@ def test_inactive_and_missing_slots_are_reported(shop: Cluster) -> None:
     support.sql(shop, primary, "SELECT pg_logical_emit_message(true, 'x', repeat('x', 100000))")
     found = await_finding(shop, "slot-inactive", standby)
     amount, unit = found.message.partition("retains ")[2].split()[:2]
-    assert (unit, float(amount) >= 97) == ("kB", True)
+    assert (unit, float(amount) >= 97) == ("KiB", True)
     assert "haop up" in hint(found)
     support.sql(shop, primary, f"SELECT pg_drop_replication_slot('{shop.project.spec.node(standby).slot}')")
     missing = await_finding(shop, "slot-missing", standby)
