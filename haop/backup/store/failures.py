@@ -6,8 +6,6 @@ from enum import Enum, auto
 from haop.backup.store.remote import Store
 from haop.errors import HaopError
 
-FOREIGN_INDEX = "has other files, or an index with another OFFSITE_PASSWORD"
-
 
 class Cause(Enum):
     DAMAGED = auto()  # An object's name decrypts, but not its content.

@@ -13,7 +13,6 @@ from haop.backup.space import Estimate
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
-from haop.backup.store.failures import FOREIGN_INDEX
 from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
@@ -103,8 +102,6 @@ def run_test(client: StoreClient, command: str) -> str:
     except Refused:
         raise
     except HaopError as error:
-        if FOREIGN_INDEX in error.message:
-            raise Refused(f"--offsite: {error.message}", hint="a new machine needs a new prefix; name one") from error
         place = client.access.endpoint or f"Amazon S3 (another provider needs {ENDPOINT})"
         check = f"the bucket exists at {place}, and that the key may list, write and read"
         if is_sftp(client.access.url):

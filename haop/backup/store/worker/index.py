@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 
-from haop.backup.store.failures import FOREIGN_INDEX, StoreFailed
+from haop.backup.store.failures import StoreFailed
 from haop.backup.store.worker.ownership import WITHOUT_PROBES
 from haop.backup.store.worker.rclone import DAMAGED, Rclone
 from haop.errors import HaopError
@@ -24,7 +24,7 @@ def _read(rclone: Rclone) -> str:
         if (text := rclone.read(_name(version))) not in {"", DAMAGED}:
             return text
     if rclone.encrypted_names("", WITHOUT_PROBES) and not rclone.names(""):
-        raise HaopError(f"{rclone.store.path} {FOREIGN_INDEX}")
+        raise HaopError(f"{rclone.store.path} has other files, or an index with another OFFSITE_PASSWORD")
     return ""
 
 
