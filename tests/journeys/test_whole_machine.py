@@ -104,7 +104,8 @@ def move(old, host, lost, clients):
     printed = new.succeeds(RESTORE)
     assert {name: seconds for name, seconds in clients.forget_lost(host, time.time()).items() if seconds} == {}
     assert {name: policy for name, (_, policy) in new.containers().items()} == lost[3]
-    assert "skips" not in printed
+    _, outcome = printed.split("to decline: --no-skip-ids")  # The plan cannot know yet that this is a move.
+    assert "skips" not in outcome
     # An idle container keeps an adopted cluster's volumes from a prune.
     assert {*old.run("docker ps --format '{{.Names}}'").split()} <= {"crm-ha-keeper"}, "a reboot has started one"
     assert "has taken" in old.succeeds("up --all --yes", code=2)
