@@ -116,7 +116,7 @@ def protect(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run
     if not machine.alerts:
         with_own = [stack.member.name for stack in stacks if stack.found and stack.found.spec.notify]
         others = f", except for {', '.join(with_own)}" if with_own else ""
-        lines.append(f"nobody is told if a backup fails{others}: set NOTIFY_URLS, and repeat this command")
+        lines.append(f"no alert is sent if a backup fails{others}: set NOTIFY_URLS, and repeat this command")
     if machine.store:
         lines.append(f"keep this one file elsewhere, as in a password manager: {file}")
     if is_file_new and may_ask:
