@@ -3,7 +3,7 @@
 import os
 import subprocess
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from haop.backup.repository import parse
 from haop.model.lsn import Lsn
@@ -14,9 +14,13 @@ DAY, SIZE = 86400, 2**24
 
 
 class Backups:
-    """A repository that keeps 10 days, and gets two WAL segments with each backup."""
+    """A repository that keeps 10 days, and gets two WAL segments with each backup.
 
-    def __init__(self, folder, keys=""):
+    Its scheduled time was some hours ago, so that no result depends on the time of day.
+    """
+
+    def __init__(self, folder, hours_ago=6, keys=""):
+        keys = f'times = ["{datetime.now(UTC) - timedelta(hours=hours_ago):%H:%M}"]\n{keys}'
         self.home, self.ids, self._script = folder / "backups", [], folder / "backup.sh"
         cluster = with_repository(
             support.make_project(folder / "shop"), self.home, f'keep = "10d"\nminimum = 1\n{keys}'

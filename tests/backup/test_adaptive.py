@@ -3,7 +3,7 @@
 import os
 import time
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 
@@ -25,8 +25,7 @@ class Adaptive(Backups):
 
     def __init__(self, folder, hours_ago=0.1, keys=""):
         self._shift = hours_ago * HOUR
-        at = datetime.now(UTC) - timedelta(hours=hours_ago)
-        super().__init__(folder, f'times = ["{at:%H:%M}"]\n{keys}')
+        super().__init__(folder, hours_ago, keys)
 
     def add(self, nights_ago):
         name = super().add(nights_ago + self._shift)
