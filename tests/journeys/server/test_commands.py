@@ -39,6 +39,16 @@ def codes(document):
     return {stack["name"]: stack["exit_code"] for stack in document["stacks"]}
 
 
+def first_message_about(name, receiver):
+    def message():
+        texts = (f"{sent['title']}\n{sent['message']}" for sent in receiver.messages)
+        return next(
+            (text for text in texts if f"{name} has joined" in text or f"{name} is not protected" in text), None
+        )
+
+    return wait_until(message, deadline=600, pause=2, waiting_for=f"a message about {name}")
+
+
 def with_mounts(stack, *volumes, **keys):
     app = stack.services["app"]
     return replace(stack, services={**stack.services, "app": {**app, "volumes": [*app["volumes"], *volumes], **keys}})
@@ -104,8 +114,8 @@ def test_stacks_come_and_go_and_one_recovery_file_stays_valid(folder, monkeypatc
         )
         server.install(with_mounts(MEDIA, "/srv/library:/library"))
         server.install(SHOP)
-        for text in ("shop has joined", "media is not protected: it has 6"):
-            wait_until(lambda text=text: text in str(receiver.messages), deadline=600, pause=2, waiting_for=text)
+        for name, outcome in (("shop", "has joined"), ("media", "is not protected: it has 6")):
+            assert f"{name} {outcome}" in first_message_about(name, receiver)
         steps, machine = listed(server, code=3)
         assert (steps, machine["gone"], machine["offsite"]["answer"]) == ({"shop-ha": "protected"}, ["photos"], "no")
         server.succeeds("protect --all --skip media --yes")

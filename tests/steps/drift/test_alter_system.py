@@ -4,8 +4,10 @@ import json
 
 import pytest
 
+from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.project import load
+from haop.model.config import secret_settings
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -41,7 +43,9 @@ def test_settings_are_named_and_carried(haop, shop):
     done = haop("-C", root, "up", "--carry-edits")
     assert (done.code, notes(haop, shop)) == (0, []), done
     assert "hunter2" not in done.out + done.err + haop("-C", root, "events").out
-    assert load(shop.project.root).spec.parameters["archive_command"] == "upload --password hunter2 '%p'"
+    carried = Cluster.of(load(shop.project.root))
+    parameters = secret_settings.resolved(carried.spec.parameters, carried.secrets.values)
+    assert parameters["archive_command"] == "upload --password hunter2 '%p'"
     for node in ("db1", "db2"):
         assert (support.sql(shop, node, "SHOW work_mem"), support.sql(shop, node, ALTERED)) == ([("9MB",)], [])
 
