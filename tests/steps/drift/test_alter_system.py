@@ -44,7 +44,7 @@ def test_settings_are_named_and_carried(haop, shop):
     assert (done.code, notes(haop, shop)) == (0, []), done
     assert "hunter2" not in done.out + done.err + haop("-C", root, "events").out
     carried = Cluster.of(load(shop.project.root))
-    parameters = secret_settings.resolved(carried.spec.parameters, carried.secrets.values)
+    parameters = secret_settings.resolved(carried.project.spec.parameters, carried.secrets.values)
     assert parameters["archive_command"] == "upload --password hunter2 '%p'"
     for node in ("db1", "db2"):
         assert (support.sql(shop, node, "SHOW work_mem"), support.sql(shop, node, ALTERED)) == ([("9MB",)], [])
