@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from haop.addons.web.config import Passwords, Redis
-from haop.backup.config import Archive
+from haop.backup.config import Archive, Offsite
 from haop.cli.output import doctor, show
 from haop.clients.postgres.connection import error_summary
 from haop.core.operations.status import Assessment
@@ -389,6 +389,16 @@ def test_the_catalogue_has_the_severity_of_each_case() -> None:
     judged = catalogue.doctor_entries().keys() - {check.code for check in UNREPLICATED}  # their cases invent a finding
     own = [(code, severity) for code, _, severity, *_ in CASES if code in judged]
     assert [case for case in own if case[1] not in catalogue.doctor_entries()[case[0]].severities] == []
+
+
+def test_rclone_is_not_pinned_to_the_image_that_haop_builds_from_it():
+    def with_offsite(facts):
+        built = replace(facts.containers["db1"], image_id="sha256:" + "a" * 64, digest="sha256:" + "a" * 64)
+        return replace(facts, containers={**facts.containers, "offsite": built})
+
+    findings = examined("image-floating", both(spec(sidecars={"offsite": Offsite(store="b/p")}), with_offsite)).findings
+    (hint,) = (finding.hint for finding in findings if "rclone" in finding.message)
+    assert hint.startswith("name a minor version or a digest under [offsite]")
 
 
 def test_each_hazard_has_an_alert_and_no_other_finding_of_doctor() -> None:

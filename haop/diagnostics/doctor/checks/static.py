@@ -4,6 +4,7 @@ import re
 from functools import partial
 
 from haop.backup.commands import retention_findings
+from haop.backup.config import Offsite
 from haop.core.cluster import orphans
 from haop.core.operations import salvage
 from haop.diagnostics.doctor.check import Group, Results, checking, error, info, warning
@@ -178,7 +179,8 @@ def _pin_hint(facts: Facts, service: str, image: str) -> str:
     is_sidecar = service in facts.spec.sidecars
     container = facts.containers.get(service if is_sidecar else facts.spec.nodes[0].name)
     where = f"under [{service if is_sidecar else 'compose'}] in {facts.path('haop.toml')}"
-    if not isinstance(container, ContainerFacts):
+    # The offsite service runs an image that haop builds, so its container does not have the digest of rclone's.
+    if service == Offsite.name or not isinstance(container, ContainerFacts):
         return f"name a minor version or a digest {where}"
     first, pinned = "", f"{image}@{container.digest}"
     if container.digest == container.image_id:  # no registry may know it by this digest
