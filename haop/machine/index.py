@@ -19,6 +19,7 @@ from haop.machine.records import HOME, INDEXED, RECOVERY_FILE, Indexed, Machine
 from haop.system.clock import SYSTEM_CLOCK
 
 _FORMAT = 1
+_WRONG_PASSWORD = f"use the recovery file with the {PASSWORD} of that machine"
 _HEADER = """# The recovery file of a whole machine, written by haop.
 # Keep it secret, and not only on that machine.
 # After the loss of that machine, run this on a new one, in any folder:
@@ -37,10 +38,15 @@ def read(client: StoreClient, store_time: datetime | None = None) -> Machine | N
     return parse(client.run(*as_of(store_time), "index"), client.access)
 
 
-def parse(text: str, access: StoreAccess) -> Machine | None:
-    """Return the machine of an index that was read with this access; None for an empty text."""
+def parse(text: str, access: StoreAccess, *, if_unreadable: str = _WRONG_PASSWORD) -> Machine | None:
+    """Return the machine of an index that was read with this access; None for an empty text.
+
+    `if_unreadable` is the hint for a store that the password does not open.
+    """
     if not text.strip():
         return None
+    if text.strip() == "unreadable":
+        raise Refused(f"{access.url} has other files, or an index with another {PASSWORD}", hint=if_unreadable)
     try:
         document = json.loads(text)
         if document["format"] > _FORMAT:

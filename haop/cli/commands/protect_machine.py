@@ -36,6 +36,8 @@ from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.system.dialogue import on_interrupt
 
+_OTHER_PREFIX = Hint("choose another prefix; to bring that machine back: haop restore machine FILE", "restore")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
@@ -198,15 +200,15 @@ def _with_store(machine: Machine, request: Request, base: Path, *, may_ask: bool
     access = replace(access, password=access.password or secrets.token_urlsafe(32))
     client, engine = StoreClient(access, in_container=True), discovery.engine_id()
     with Terminal().step("read the offsite store" if dry_run else "test the offsite store"):
-        stored = index.parse(run_test(client, "index"), access)
+        stored = index.parse(run_test(client, "index"), access, if_unreadable=_OTHER_PREFIX)
         if not dry_run:
             run_test(client, "probe")
     if stored and stored.id not in {machine.id, machine.replaces}:
         # Servers from one image have the same ID of Docker, but an undo also leaves the recovery file here.
         was_here = stored.engine == engine and recovery_file.opens_same_backups(known, access.variables)
         if machine.members or not was_here:
-            hint = Hint("choose another prefix; to bring that machine back: haop restore machine FILE", "restore")
-            raise Refused(f"--offsite: {members.root_of(access.variables)} has another machine's backups", hint=hint)
+            root = members.root_of(access.variables)
+            raise Refused(f"--offsite: {root} has another machine's backups", hint=_OTHER_PREFIX)
         machine = stored
     # A new key has to reach the backups of the stacks that are gone, too.
     rekeyed = index.with_store(machine, access) if machine.store.get(STORE) == access.url else machine

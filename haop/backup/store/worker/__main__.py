@@ -9,7 +9,7 @@ verify LINEAGE SEGMENT ID...     read the objects that fetch would copy, keep no
 reached LINEAGE                  print up to where the store has the WAL
 configuration LINEAGE [SKIPPED]  print the project's stored files, as JSON
 has_files                        print a line if restic has stored the application's files beside the backups
-index                            print the index of a machine's stacks; nothing if the store has none
+index                            print the index of a machine's stacks; nothing if there is none, or "unreadable"
 index put                        store the file `input` beside the secrets as that index
 at TIME ...                      run one of these on a bucket with versions as it was at TIME (RFC 3339)
 discard                          empty a repository that was being fetched

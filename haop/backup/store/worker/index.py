@@ -6,7 +6,6 @@ from pathlib import Path
 from haop.backup.store.failures import StoreFailed
 from haop.backup.store.worker.ownership import WITHOUT_PROBES
 from haop.backup.store.worker.rclone import DAMAGED, Rclone
-from haop.errors import HaopError
 
 _KEPT_VERSIONS = 20
 
@@ -19,12 +18,12 @@ def run(rclone: Rclone, file: Path | None) -> list[str]:
 
 
 def _read(rclone: Rclone) -> str:
-    """Return the newest version that decrypts; "" if the store is empty."""
+    """Return the newest version that decrypts; "" if the store is empty, and "unreadable" if no name decrypts."""
     for version in reversed(_versions(rclone)):
         if (text := rclone.read(_name(version))) not in {"", DAMAGED}:
             return text
     if rclone.encrypted_names("", WITHOUT_PROBES) and not rclone.names(""):
-        raise HaopError(f"{rclone.store.path} has other files, or an index with another OFFSITE_PASSWORD")
+        return "unreadable"
     return ""
 
 
