@@ -8,6 +8,6 @@ COPY . ./
 USER 1000
 EXPOSE 8000
 # The timeout includes the start of the check, which takes seconds on a busy machine.
-HEALTHCHECK --interval=5s --timeout=30s --start-period=60s CMD ["python", "-IS", "alive.py"]
+HEALTHCHECK --interval=5s --timeout=30s --start-period=300s CMD ["python", "-IS", "alive.py"]
 ENTRYPOINT ["sh", "-c", "python -m zipfile --extract /run/secrets/haop.zip $PYTHONPATH && exec \"$@\"", "sh"]
 CMD ["sh", "start.sh"]

@@ -8,7 +8,7 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
-_START_SECONDS = 60.0  # the start period of the health check in compose/web/Dockerfile
+_START_SECONDS = 300.0  # the start period of the health check in compose/web/Dockerfile
 
 
 class WebFeature(Feature):
