@@ -125,7 +125,9 @@ def test_only_env_and_the_nodes_secrets_have_a_secret_setting():
 
 
 def test_carried_edit_of_a_secret_setting_goes_into_env():
-    config, env = carry._file_edits({"setting app.signing": "hush", "setting app.old_key": None}, {})
+    config, env = carry._file_edits(
+        {"setting app.signing": "hush", "setting app.old_key": None}, {}, in_containers=True
+    )
 
     assert "hush" not in config.change("")
     assert env_file.values(env.change("SERVER_SETTING_APP__OLD_KEY=1\n")) == {"SERVER_SETTING_APP__SIGNING": "hush"}

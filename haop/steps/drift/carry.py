@@ -225,11 +225,11 @@ def _without_restart(found: _Edits, cluster: Cluster, operator: Operator) -> _Ed
     altered = [
         replace(drift, is_conflict=drift.is_conflict or name_of(drift.key) in written) for drift in found.altered
     ]
-    carried = reloadable.keys(
-        (*found.of_service, *altered),
-        alter_system.reloadable_settings(cluster, found.status),
-        has_new_image=found.image is not None,
-    )
+    names = alter_system.reloadable_settings(cluster, found.status)
+    if not cluster.project.spec.deployment.in_containers:  # A secret would go into haop.toml, so it needs consent.
+        values = {name_of(drift.key): drift.value or "" for drift in altered}
+        names -= {name for name, value in values.items() if secret_settings.is_secret(name, value)}
+    carried = reloadable.keys((*found.of_service, *altered), names, has_new_image=found.image is not None)
     edits = replace(
         unasked,
         of_service=[*unasked.of_service, *(drift for drift in found.of_service if drift.key in carried)],
@@ -288,17 +288,23 @@ def _with_image(cluster: Cluster, edits: _Edits, operator: Operator) -> tuple[Cl
 def _with_configuration(cluster: Cluster, edits: _Edits) -> Cluster:
     """Return the cluster with the edits in its `haop.toml` and `.env`. The files change when it is applied."""
     variables = edits.service.comparison.service.variables if edits.service else {}
+    in_containers = cluster.project.spec.deployment.in_containers
     try:
-        return cluster.edited(*_file_edits(edits.values, variables))
+        return cluster.edited(*_file_edits(edits.values, variables, in_containers=in_containers))
     except BadConfiguration as error:
         hint = "correct that edit, or take it back"
         raise Refused(f"the edits cannot be carried over: {error.__cause__ or error.message}", hint=hint) from error
 
 
-def _file_edits(values: Mapping[str, str | None], variables: Mapping[str, str]) -> tuple[Edit, Edit]:
-    """Return the edits that set these keys of a reading, which has only digests of the `variables` of `.env`."""
+def _file_edits(
+    values: Mapping[str, str | None], variables: Mapping[str, str], *, in_containers: bool
+) -> tuple[Edit, Edit]:
+    """Return the edits that set these keys of a reading, which has only digests of the `variables` of `.env`.
+
+    Only nodes in containers take a secret setting from `.env`.
+    """
     names = (SERVER_ENV + name_of(key) for key in values if kind_of(key) == VARIABLE)
-    settings = {name_of(key): value for key, value in values.items() if kind_of(key) == SETTING}
+    settings = {name_of(key): value for key, value in values.items() if kind_of(key) == SETTING and in_containers}
     written, secret_values = secret_settings.split({name: value or "" for name, value in settings.items()})
     references = {f"{SETTING} {name}": written[name] for name in secret_settings.keys(written)}
     entries = dict.fromkeys(map(secret_settings.key_for, settings)) | {name: variables.get(name) for name in names}
@@ -328,9 +334,9 @@ def _remove_unapplied(before: Cluster, after: Cluster, edits: _Edits) -> None:
     old, new, present, running = map(_values_of, (before.project, after.project, folder, applied))
     keys = [key for key in edits.values if present.get(key) == new.get(key) not in {old.get(key), running.get(key)}]
     if keys:
-        config_file.save_edits(
-            replace(folder, edits=_file_edits({key: old.get(key) for key in keys}, before.secrets.values))
-        )
+        former, in_containers = {key: old.get(key) for key in keys}, before.project.spec.deployment.in_containers
+        file_edits = _file_edits(former, before.secrets.values, in_containers=in_containers)
+        config_file.save_edits(replace(folder, edits=file_edits))
 
 
 def config_with(text: str, values: Mapping[str, str | None]) -> str:
