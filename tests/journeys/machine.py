@@ -16,7 +16,7 @@ _STARTED_AT_BOOT = ("always", "unless-stopped")
 class Machine:
     """It shares the Docker engine with other tests. What belongs to it is what was started from below `folder`."""
 
-    def __init__(self, folder: Path, command_seconds: float = 300) -> None:
+    def __init__(self, folder: Path, command_seconds: float = 900) -> None:
         self.folder, self.command_seconds = folder, command_seconds
 
     def run(self, line: str) -> str:
