@@ -59,10 +59,12 @@ class Guard:
         try:
             machine, engine = self._follow()
             self._start_work(machine, engine)
-            problems = [*findings.of_machine(machine, engine, time.time())]
+            # The gaps that such a command is closing are no news, and neither is their end.
+            is_settled = home.running_command(HOME) not in {"protect", "restore"}
+            problems = [*findings.of_machine(machine, engine, time.time())] if is_settled else []
             problems += [problem for stack in file_stack.all_of(machine) for problem in _findings_of(stack, engine)]
             self._seen = Observation(
-                machine=platform.node(), findings=tuple(problems), complete=True, has_database=False
+                machine=platform.node(), findings=tuple(problems), complete=is_settled, has_database=False
             )
         except (HaopError, OSError) as error:
             _LOG.warning("the machine was not examined: %s", error)
@@ -153,6 +155,8 @@ def _findings_of(stack: FileStack, engine: Engine) -> list[Finding]:
 
 def _keep(stack: FileStack, found: FoundStack | None) -> None:
     """Run a stack's due jobs. The last snapshot of a stack that is being deleted must be one with all its mounts."""
+    if home.running_command(stack.records) == "protect":  # That command prepares or takes the first snapshot.
+        return
     task = stack.task()
     if stack.member.gone_at:
         if not 0 <= time.time() - task.status.read().pruned_at < DAY:

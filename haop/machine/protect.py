@@ -29,9 +29,14 @@ from haop.system import privileges
 from haop.system.dialogue import Operator
 
 
+def begin(machine: Machine, operator: Operator) -> None:
+    """Record the machine, and start its guard. A small stack then gets its snapshots while a large one takes hours."""
+    MACHINE.write(HOME, machine)
+    guard_container.start(machine, operator)
+
+
 def run(planned: Plan, operator: Operator, earlier_alerts: str = "") -> list[Outcome]:
-    """Protect the planned stacks, and store the index. The caller holds the machine's lock, and starts the guard."""
-    MACHINE.write(HOME, planned.machine)
+    """Protect the planned stacks of the recorded machine, and store the index. The caller holds the machine's lock."""
     Path(planned.machine.backup).mkdir(0o755, parents=True, exist_ok=True)
     due = [stack for stack in planned.stacks if stack.is_due]
     ended = _protect(due, earlier_alerts, operator)

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from haop.application import services
@@ -25,6 +26,7 @@ from haop.machine.restore_plan import BEGUN, BegunRestore, Progressed, StackRest
 from haop.machine.restore_stack import RESTORED
 from haop.model.hint import in_folder
 from haop.system.dialogue import Operator
+from haop.system.progress import NO_PROGRESS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,9 +54,17 @@ def run(stored: Machine, plans: Sequence[StackRestore], options: Options, operat
     ended = {name: failure for name, plan in due.items() if (failure := _prepare_folders(plan, backup))}
     new = {name: plan for name, plan in due.items() if name not in ended and not plan.progress.is_restored}
     jobs = {name: _job(plan, [*due.values()], options, backup) for name, plan in new.items()}
-    for name, end in children.ends_of("restore each stack", jobs, operator):
-        ended[name], progress[name] = end, _progressed(due[name], progress[name], end, options)
-        _record(stored, progress)
+    # An application that is back takes uploads, so its snapshots do not wait for the restore of a larger stack.
+    present = _successor(stored) if options.is_production else None
+    early = [name for name in jobs if present and name in present.members and due[name].member.step is Step.FILES]
+    resumes = {f"the snapshots of {name}": children.part("resume", {"name": name}, [name]) for name in early}
+    for name, end in children.ends_of("restore each stack", resumes | jobs, operator):
+        if name in jobs:
+            ended[name], progress[name] = end, _progressed(due[name], progress[name], end, options)
+            _record(stored, progress)
+        if name in early and progress[name].is_production:
+            with suppress(HaopError):  # A guard that does not start holds up no restore. The end reports it.
+                guard_container.start(home.update(partial(_with_arrived, back=[due[name]])), NO_PROGRESS)
     if options.is_production:
         rehearsed = [plan for plan in due.values() if plan.progress.is_restored and not plan.progress.is_production]
         ended |= _end_rehearsals(stored, rehearsed, operator)
@@ -236,15 +246,14 @@ def _take_over(stored: Machine, backup: Path, operator: Operator) -> None:
     protect.publish(operator)  # A failure holds up no restore. The attempt at the end reports it.
 
 
-def _protect(stored: Machine, back: Sequence[StackRestore], operator: Operator) -> list[Outcome]:
-    """Let this machine go on with the backups of the stacks that are back, if it has taken the index over."""
+def _successor(stored: Machine) -> Machine | None:
+    """Return this machine's record, if it has taken the index over."""
     present = home.read()
-    if not (present and present.store.get(STORE) == stored.store[STORE]):
-        names = ", ".join(plan.member.name for plan in back if plan.member.step is Step.FILES)
-        if names:
-            operator.warn(f"this machine takes no snapshots of {names} yet", "haop protect --all --offsite URL")
-        return []
-    new = [plan for plan in back if not present.members.get(plan.member.name, plan.member).is_active]
+    return present if present and present.store.get(STORE) == stored.store[STORE] else None
+
+
+def _with_arrived(machine: Machine, back: Sequence[StackRestore]) -> Machine:
+    """Return the machine with the stacks that are back as its active members."""
     arrived = [
         replace(
             plan.member,
@@ -254,15 +263,22 @@ def _protect(stored: Machine, back: Sequence[StackRestore], operator: Operator) 
             is_awaited=False,
             joined_at=0,
         )
-        for plan in new
+        for plan in back
+        if not machine.members.get(plan.member.name, plan.member).is_active
     ]
+    skipped = {*machine.skipped} - {member.project for member in arrived}
+    return replace(machine.with_members(*arrived), skipped=sorted(skipped))
+
+
+def _protect(stored: Machine, back: Sequence[StackRestore], operator: Operator) -> list[Outcome]:
+    """Let this machine go on with the backups of the stacks that are back, if it has taken the index over."""
+    if not (present := _successor(stored)):
+        names = ", ".join(plan.member.name for plan in back if plan.member.step is Step.FILES)
+        if names:
+            operator.warn(f"this machine takes no snapshots of {names} yet", "haop protect --all --offsite URL")
+        return []
     engine = discovery.discover(present)
-    projects = {member.project for member in arrived}
-    machine = home.update(
-        lambda machine: members.followed(
-            replace(machine.with_members(*arrived), skipped=sorted({*machine.skipped} - projects)), engine, time.time()
-        )
-    )
+    machine = home.update(lambda machine: members.followed(_with_arrived(machine, back), engine, time.time()))
     restored = [stack.member.name for stack in file_stack.all_of(machine) if RESTORED.exists(stack.records)]
     jobs = {name: children.part("resume", {"name": name}) for name in restored}
     ended = children.run_all("let the snapshots go on", jobs, operator)

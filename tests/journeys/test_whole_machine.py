@@ -2,7 +2,6 @@
 
 import sys
 import time
-from dataclasses import replace
 
 import pytest
 
@@ -23,13 +22,9 @@ def test_three_stacks_return_after_a_loss_and_move_without_one(folder):
             old.install(stack)
         with clients.writing(first):
             clients.await_entries(clients.acknowledged)
-            began = time.time()
             protect(old, store)
             lost = lose(old, store)
-        # The guard starts when the command ends, so a stack of files has only the snapshot that the command has taken.
-        files_loss = max(stacks.FILES, lost[0] - began)
-        expected = [replace(stack, loss=files_loss) if stack.loss == stacks.FILES else stack for stack in stacks.THREE]
-        new = restore(second, lost, clients, expected)
+        new = restore(second, lost, clients, stacks.THREE)
         move(new, third, lost, clients)
 
 

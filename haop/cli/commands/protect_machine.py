@@ -111,8 +111,8 @@ def protect(ctx: typer.Context, request: Request, terminal: Terminal, *, dry_run
         if (latest := home.read()) and latest.members.keys() - machine.members.keys():
             raise Refused("a stack has joined since the plan was made", hint="repeat this command")
         is_file_new = bool(machine.store) and index.write_recovery_file(machine.store)
+        steps.begin(machine, terminal)
         outcomes = steps.run(plan.Plan(machine=machine, engine=engine, stacks=stacks), terminal, earlier.alerts)
-        guard_container.start(home.require(), terminal)
     outcomes += alerts.test(machine, earlier, terminal)
     file, lines = RECOVERY_FILE.path(HOME), []
     if not machine.alerts:

@@ -7,6 +7,7 @@ import json
 import os
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,7 +30,7 @@ from haop.core.operations.init import alert_edits
 from haop.core.project import CONFIG, ENV, Edit, env_file, load, load_folder, toml_text
 from haop.core.state.record import converted
 from haop.errors import Degraded, HaopError
-from haop.machine import home, move, protect, restore_stack
+from haop.machine import home, index, move, protect, restore_stack
 from haop.machine.children import REQUEST
 from haop.machine.file_stack import FileStack
 from haop.machine.records import Member
@@ -51,18 +52,27 @@ def _protect(request: Request) -> Answer:
     """Select the mounts of a stack without a project, and take its snapshot."""
     stack = _file_stack(request)
     with home.held(stack.records, "protect"):
-        _resume(request)
-        snapshots.take_snapshot(_file_stack(request).task(), (), "", _OPERATOR)
+        snapshots.take_snapshot(_select_mounts(stack).task(), (), "", _OPERATOR)
     return _DONE
 
 
 def _resume(request: Request) -> Answer:
-    """Let a stack's snapshots go on. After a restore, the first one notices a mount that lacks the restored files."""
-    stack = protect.refresh(_file_stack(request), _OPERATOR)
+    """Let the snapshots of a stack go on, if it is back."""
+    if (stack := _file_stack(request)).member.is_active:
+        with home.held(stack.records, "protect"):
+            _select_mounts(stack)
+        with suppress(HaopError):  # The restore tries again at its end, and reports a failure.
+            index.publish()
+    return _DONE
+
+
+def _select_mounts(stack: FileStack) -> FileStack:
+    """After a restore, the first snapshot notices a mount that lacks the restored files."""
+    stack = protect.refresh(stack, _OPERATOR)
     if restored := RESTORED.read(stack.records):
         setup.expect(stack.status, restored.manifest, restored.ended)
     RESTORED.remove(stack.records)
-    return _DONE
+    return stack
 
 
 def _update(request: Request) -> Answer:

@@ -1,6 +1,10 @@
 """The commands for a whole machine, with small stacks: their options, their failures, and their ways back."""
 
+import json
+import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
@@ -52,6 +56,48 @@ def first_message_about(name, receiver):
 def with_mounts(stack, *volumes, **keys):
     app = stack.services["app"]
     return replace(stack, services={**stack.services, "app": {**app, "volumes": [*app["volumes"], *volumes], **keys}})
+
+
+@contextmanager
+def held_up(server, job, command, **variables):
+    """Run a command that has to succeed. Until the end of the block it waits for the job with this container's name."""
+    server.run(f"docker run -d --name {job} --label io.haop.worker-version=1 --entrypoint sleep haproxy:3.2 10000")
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(server.succeeds, command, **variables)
+        try:
+            yield
+            assert not running.done()
+        finally:
+            server.run(f"docker rm --force --volumes {job}")
+    running.result()
+
+
+def next_snapshot(server, name, after=None):
+    def newer():
+        status = server.attempt(f"{sys.executable} -m haop -C /srv/{name} status --json").stdout
+        taken_at = json.loads(status or "{}").get("files_backed_up_at")
+        return taken_at != after and taken_at
+
+    return wait_until(newer, deadline=400, pause=10, waiting_for=f"a snapshot of {name}")
+
+
+def test_small_stack_gets_snapshots_while_a_command_is_busy_with_another(folder):
+    with machines(folder, 3) as ((first, second, third), store):
+        server = started(first, PHOTOS, MEDIA)
+        with held_up(server, "haop-media-file-backup", f"{PROTECT} --offsite {store.url}", **store.variables):
+            taken_at = next_snapshot(server, "photos")
+            server.run("docker exec photos-app-1 sh -c 'echo protecting >/data/a'")
+            next_snapshot(server, "photos", after=taken_at)
+        first.power_off()
+
+        new = restored(second, server.kept_file)
+        with held_up(new, "haop-media-file-restore", RESTORE):
+            taken_at = next_snapshot(new, "photos")
+            new.run("docker exec photos-app-1 sh -c 'echo restoring >/data/b'")
+            next_snapshot(new, "photos", after=taken_at)
+            last = restored(third, server.kept_file)
+            last.succeeds("restore machine machine-recovery.env --only photos --yes")
+        assert last.run("cd /srv/photos; docker compose run --rm app cat /data/a /data/b") == "protecting\nrestoring"
 
 
 def test_stack_without_postgresql_gets_a_file_and_a_deployment_back_without_a_store(folder):
