@@ -97,7 +97,8 @@ def test_small_stack_gets_snapshots_while_a_command_is_busy_with_another(folder)
             next_snapshot(new, "photos", after=taken_at)
             last = restored(third, server.kept_file)
             last.succeeds("restore machine machine-recovery.env --only photos --yes")
-        assert last.run("cd /srv/photos; docker compose run --rm app cat /data/a /data/b") == "protecting\nrestoring"
+        last.run("cd /srv/photos; docker compose up --detach")
+        assert last.run("docker exec photos-app-1 cat /data/a /data/b") == "protecting\nrestoring"
 
 
 def test_stack_without_postgresql_gets_a_file_and_a_deployment_back_without_a_store(folder):
