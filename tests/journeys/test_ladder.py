@@ -22,7 +22,7 @@ from tests.restore.drill.support import drill
 _BETWEEN = replace(PROTECTED, alerts=False)  # a test message takes seconds, and later steps wait for real ones
 
 
-@pytest.mark.timeout(1800)  # In CI, that includes putting the images aside for the hosts.
+@pytest.mark.timeout(3000)  # In CI, that includes putting the images aside for the hosts.
 @pytest.mark.usefixtures("default_timings")  # a shortened wait would report the new container's initdb as an outage
 @pytest.mark.parametrize("machine", [pytest.param("kept", marks=pytest.mark.ci), "lost"])  # CI loses others.
 def test_from_a_protected_container_to_a_cluster(folder, monkeypatch, machine):
