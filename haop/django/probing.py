@@ -9,7 +9,9 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from typing import Any, TypeVar
 
 import psycopg
@@ -79,9 +81,12 @@ class Prober:
 
 def _check_all(deadline: float) -> Health:
     """Check all servers and Redis at once, within `deadline` seconds."""
-    single = not reading.is_active()
+    single, aliases = not reading.is_active(), _redis_caches()
+    if aliases:  # Django imports the client at its first use, which on a busy machine takes all of the time limit.
+        with suppress(ImportError):
+            import_module("redis")
     databases = {DEFAULT: _in_a_thread(_check_default)} if single else _check_servers(deadline)
-    redis_caches = [_in_a_thread(partial(_cache_answers, alias)) for alias in _redis_caches()]
+    redis_caches = [_in_a_thread(partial(_cache_answers, alias)) for alias in aliases]
     checks: list[Future[Any]] = [*databases.values(), *redis_caches]
     wait(checks, timeout=deadline)
     late = f"no answer within {deadline:g} s"

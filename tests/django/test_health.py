@@ -25,7 +25,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED
 from tests.django.conftest import restore_health
-from tests.django.serving import Served, await_status, served
+from tests.django.serving import REPOSITORY, Served, await_status, served
 
 WORD = {"enum": ["connected", "disconnected"]}
 SERVER = {
@@ -263,6 +263,16 @@ def redis_server(folder: Path) -> Iterator[tuple[str, subprocess.Popen[bytes]]]:
             yield f"redis://127.0.0.1:{port}/0", process
         finally:
             process.kill()
+
+
+def test_first_answer_does_not_count_a_slow_import_of_the_client_as_an_outage(plain: Cluster, folder: Path) -> None:
+    (folder / "sitecustomize.py").write_text(
+        "import sys, time\n"
+        "sys.addaudithook(lambda event, values: event == 'import' and values[0] == 'redis.client' and time.sleep(3))"
+    )
+    slow = {"PYTHONPATH": f"{REPOSITORY}:{folder}"}
+    with redis_server(folder) as (url, _), served(plain, environment={"REDIS_URL": url, **slow}) as site:
+        assert site.browser().get("/api/health/").json["redis"] == "connected"
 
 
 def test_redis_outage_only_degrades_health(plain: Cluster, folder: Path) -> None:
