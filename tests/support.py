@@ -540,3 +540,9 @@ def bytes_read() -> int:
     except OSError:
         pytest.skip("this system does not count what a process reads")
     return int(counters["rchar"])
+
+
+def allow_slow_drills(project: Path) -> None:
+    """Lengthen the objectives, so that no verdict depends on the load of the machine. No write may be lost."""
+    config = project / "haop.toml"
+    config.write_text(re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text()))

@@ -70,6 +70,8 @@ def run_all(
         if not command.startswith(("haop logs", "curl")):  # a logged statement keeps its own lines
             terminal.assert_fits(shown)
         screens.append((command, " ".join(shown.split())))
+        if command.startswith("haop init "):
+            support.allow_slow_drills(folder / command.split()[2])
         if command.startswith("cd "):
             folder /= command.removeprefix("cd ")
     return screens

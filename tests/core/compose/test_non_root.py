@@ -1,7 +1,6 @@
 """A non-root member of the group docker can run every command."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -34,8 +33,7 @@ def test_docker_group_member_needs_no_root(folder: Path, other_user: dict[str, A
     name, first = f"shop-operator-{os.getpid()}", support.free_ports(3)
     made = haop("init", "shop", "--runtime", "compose", "--no-backup", "--name", name, "--first-port", str(first))
     assert made.returncode == 0, made.stderr
-    config = folder / "shop" / "haop.toml"  # the drill's verdict must not depend on the machine's load
-    config.write_text(re.sub(r'(?m)^(write|read)_recovery = "[^"]*"', r'\1_recovery = "60s"', config.read_text()))
+    support.allow_slow_drills(folder / "shop")
     try:
         for command in COMMANDS:
             done = haop("-C", "shop", *command.split(maxsplit=2))
