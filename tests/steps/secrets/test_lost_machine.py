@@ -15,7 +15,8 @@ pytestmark = pytest.mark.timeout(1500)
 def lost():
     def change(stack):
         add_built_application(stack)
-        stack.haop("protect", "db", "--backup-files", "--exclude", "image of db", "--yes")
+        # The restore has to build the image. It would load a stored one, which was built before the secrets moved.
+        stack.haop("protect", "db", "--backup-files", "--exclude=image of db", "--exclude=image of app", "--yes")
 
     with lost_stack(["protect"], change) as made:
         docker("rmi", f"{made.stack.name}-app")
